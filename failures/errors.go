@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/ackafter/ackafter/internal/syncrep"
 )
 
 // Errors to test for with errors.Is.
@@ -44,6 +46,9 @@ const (
 func (s *Store) explain(ctx context.Context, err error) error {
 	if err == nil || errors.Is(err, ErrNotFound) || errors.Is(err, ErrChanged) {
 		return err
+	}
+	if errors.Is(err, syncrep.ErrCancelled) {
+		return fmt.Errorf("failures: %w, and a failover would undo it: rely on the change only if you still see it when the standby is back", err)
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("failures: %w: %w", context.Cause(ctx), err)

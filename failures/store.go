@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/schemaname"
+	"github.com/ackafter/ackafter/internal/syncrep"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -30,6 +31,9 @@ type Config struct {
 // Store reads and changes what is set aside in one schema, for all subscribers.
 // It is safe for concurrent use, also with other processes and with workers.
 // Make it with New.
+//
+// With a synchronous standby, give the pool inbox.OnNotice. A change whose wait for the standby
+// is cancelled then returns an error: it is made, but a failover would undo it.
 type Store struct {
 	pool              *pgxpool.Pool
 	cfg               Config
@@ -74,14 +78,22 @@ func New(pool *pgxpool.Pool, cfg Config) (*Store, error) {
 // inTx runs do in a transaction of its own. It is READ COMMITTED, so that a statement which
 // waited for a worker sees the changes of that worker.
 func (s *Store) inTx(ctx context.Context, mode pgx.TxAccessMode, do func(pgx.Tx) error) error {
+	conn, err := syncrep.Acquire(ctx, s.pool)
+	if err != nil {
+		return s.explain(ctx, err)
+	}
+	defer conn.Release()
 	options := pgx.TxOptions{IsoLevel: pgx.ReadCommitted, AccessMode: mode}
-	err := pgx.BeginTxFunc(ctx, s.pool, options, func(tx pgx.Tx) error {
+	err = pgx.BeginTxFunc(ctx, conn, options, func(tx pgx.Tx) error {
 		// Without arguments pgx uses the simple protocol, which takes many statements at once.
 		if _, err := tx.Exec(ctx, s.begin); err != nil {
 			return err
 		}
 		return do(tx)
 	})
+	if err == nil && mode == pgx.ReadWrite {
+		err = syncrep.Check(ctx, conn)
+	}
 	return s.explain(ctx, err)
 }
 

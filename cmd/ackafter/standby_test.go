@@ -1,0 +1,43 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/operator/operatortest"
+	"github.com/ackafter/ackafter/internal/pgtest"
+	"github.com/ackafter/ackafter/internal/servers"
+)
+
+// Who is told that a payment is discarded may book it by hand. A failover must not bring it back then.
+func TestWhatTheStandbyLacksIsNotReportedAsDone(t *testing.T) {
+	pgtest.URL(t)
+	t.Parallel()
+	server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), servers.PostgreSQLConfig{
+		Settings: map[string]string{"synchronous_standby_names": "*", "synchronous_commit": "local"},
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, server.Close()) })
+	db := pgtest.On(t, server.URL())
+	s := &shell{Scene: operatortest.New(t, db), t: t,
+		env: map[string]string{"DATABASE_URL": server.URL() + "&synchronous_commit=on", "ACKAFTER_SCHEMA": db.Schema}}
+	s.SetAside("billing", operatortest.Payment("m1", "{}"), consumer.ReasonPermanent, "no account")
+
+	for _, line := range []string{"failures retry --yes", "failures retry m1", "failures edit m1 --file -", "failures discard m1 --note why"} {
+		var out strings.Builder
+		code := make(chan int, 1)
+		go func() {
+			code <- run(t.Context(), process{strings.NewReader(`{"cents": 1}`), &out, &out, s.getenv}, strings.Fields(line))
+		}()
+		require.Eventually(t, func() bool {
+			return db.Int(t, "select count(pg_cancel_backend(pid)) from pg_stat_activity where wait_event = 'SyncRep'") == 0 && len(code) > 0
+		}, time.Minute, 10*time.Millisecond)
+		assert.Equal(t, 1, <-code, line)
+		assert.Contains(t, out.String(), "a failover would undo it", line)
+	}
+}
