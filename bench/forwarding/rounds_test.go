@@ -3,6 +3,7 @@ package forwarding
 import (
 	"bytes"
 	"context"
+	"log/slog"
 	"slices"
 	"strconv"
 	"testing"
@@ -99,7 +100,10 @@ func (c counter) Publish(ctx context.Context, ms []*consumer.Message) []error {
 func (s *site) dispatcher(workers int, confirmed chan<- int) *outbox.Dispatcher {
 	publisher, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: s.topic.Brokers})
 	must(s.b, err)
-	d, err := outbox.New(outbox.Config{Pool: s.Pool, Schema: s.Schema, Workers: workers, Publisher: counter{publisher, confirmed}})
+	d, err := outbox.New(outbox.Config{
+		Pool: s.Pool, Schema: s.Schema, Workers: workers, Publisher: counter{publisher, confirmed},
+		Logger: slog.New(slog.NewTextHandler(s.b.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+	})
 	must(s.b, err)
 	return d
 }

@@ -92,6 +92,7 @@ func (o options) config() (drill.Config, error) {
 	return drill.Config{
 		Broker: o.broker, BrokerURL: brokerURL, DatabaseURL: databaseURL, NoInbox: !bool(o.inbox),
 		Batches: []drill.Batch{{Max: o.maxBatch, Queued: o.maxBatch > 1}},
+		Quiet:   o.demo, // one kill can cost a warning for each message of a batch
 	}, errors.Join(databaseErr, brokerErr)
 }
 

@@ -45,6 +45,8 @@ type Config struct {
 	Faulty bool
 	// Log gets what the workers log. Nil means standard error.
 	Log *os.File `json:"-"`
+	// Quiet makes them log errors only, and no warnings.
+	Quiet bool
 }
 
 // Batch is how a worker handles several orders at once.

@@ -34,6 +34,14 @@ type workerConfig struct {
 	Dispatcher bool // it publishes the outbox instead
 }
 
+func (c workerConfig) logger() *slog.Logger {
+	level := slog.LevelWarn
+	if c.Quiet {
+		level = slog.LevelError
+	}
+	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level}))
+}
+
 // IsWorker tells whether this process is to be a worker: main then has to exit
 // with what WorkerMain returns.
 func IsWorker() bool { return os.Getenv(workerVariable) != "" }
@@ -41,7 +49,6 @@ func IsWorker() bool { return os.Getenv(workerVariable) != "" }
 // WorkerMain works until SIGTERM, until the parent kills it or is gone itself.
 func WorkerMain() int {
 	signal.Ignore(os.Interrupt) // Ctrl-C reaches us, too; the parent decides
-	slog.SetDefault(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	if err := work(ctx); err != nil {
@@ -56,6 +63,7 @@ func work(ctx context.Context) error {
 	if err := json.Unmarshal([]byte(os.Getenv(workerVariable)), &c); err != nil {
 		return fmt.Errorf("%s: %w", workerVariable, err)
 	}
+	slog.SetDefault(c.logger())
 	b, err := brokerNamed(c.Broker)
 	if err != nil {
 		return err
