@@ -22,6 +22,7 @@ import (
 type stallable struct {
 	net.Conn
 	stalled  atomic.Bool
+	blocked  atomic.Bool // a write has met the stall
 	atCancel atomic.Bool // stall as soon as the consumer is cancelled
 	deadline atomic.Pointer[time.Time]
 	closed   chan struct{}
@@ -41,6 +42,7 @@ func (s *stallable) Write(p []byte) (int, error) {
 		}
 		return s.Conn.Write(p)
 	}
+	s.blocked.Store(true)
 	var expired <-chan time.Time
 	if t := s.deadline.Load(); t != nil && !t.IsZero() {
 		expired = time.After(time.Until(*t))
@@ -123,7 +125,7 @@ func TestStalledSocketDoesNotHoldUpClose(t *testing.T) {
 	dial, last := recordingDial()
 	s := newSource(t, rabbitmq.Config{
 		URL: url, Queue: c.queue, AMQP: amqp.Config{Dial: dial},
-		WriteTimeout: time.Hour, CloseTimeout: 50 * time.Millisecond,
+		WriteTimeout: time.Hour, CloseTimeout: 5 * time.Second, // also for the steps before the stall
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -139,11 +141,12 @@ func TestStalledSocketDoesNotHoldUpClose(t *testing.T) {
 	<-begun
 	eventually(t, "both are handed out", func() bool { return must(t, c) == 0 })
 	cancel()
-	// Both are, where a busy broker takes longer than CloseTimeout to cancel.
-	eventually(t, "one is handed back", func() bool { return must(t, c) >= 1 })
+	eventually(t, "one is handed back", func() bool { return must(t, c) == 1 })
 	last().stalled.Store(true)
 	close(finish)
-	if err := returnsSoon(t, done); err != nil {
+	eventually(t, "a write is stalled", last().blocked.Load)
+	eventually(t, "Run returns", func() bool { return len(done) > 0 })
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	c.wantAgain(s, "begun", "not begun")
