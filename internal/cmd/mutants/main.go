@@ -134,6 +134,9 @@ func (m mutant) try(ctx context.Context, tree string) (by string, err error) {
 			return strings.Fields(name)[0], nil
 		}
 	}
+	if bytes.Contains(out, []byte("panic: test timed out")) {
+		return "a test that hangs", nil
+	}
 	if bytes.Contains(out, []byte("panic: ")) {
 		return "a panic", nil
 	}
