@@ -35,7 +35,7 @@ func packages(ctx context.Context, root string) ([]string, error) {
 	// PostgreSQL busy stand apart: each schema that comes or goes makes all connections plan anew.
 	first := []string{
 		"internal/e2e", "brokers/kafka", "brokers/rabbitmq", "internal/kfaketest", "consumer", "internal/doctor",
-		"inbox", "internal/doctest", "bench", "internal/soak",
+		"inbox", "internal/doctest", "bench", "internal/soak", "internal/servers",
 	}
 	slices.Reverse(first)
 	slices.SortStableFunc(dirs, func(a, b string) int { return slices.Index(first, b) - slices.Index(first, a) })
