@@ -49,7 +49,14 @@ func openSQL(t *testing.T, pool *pgxpool.Pool) *sql.DB {
 }
 
 func withSQL(ctx context.Context, tx *sql.Tx, p payment) error {
-	_, err := tx.ExecContext(ctx, credit, p.Cents, p.Account)
+	result, err := tx.ExecContext(ctx, credit, p.Cents, p.Account)
+	if err != nil {
+		return err
+	}
+	n, err := result.RowsAffected()
+	if err == nil && n == 0 {
+		return sql.ErrNoRows
+	}
 	return err
 }
 
@@ -83,8 +90,12 @@ func gormOn(ctx context.Context, db *gorm.DB, tx *sql.Tx) *gorm.DB {
 func withGORM(t *testing.T, pool *sql.DB) handler {
 	db := openGORM(t, pool)
 	return func(ctx context.Context, tx *sql.Tx, p payment) error {
-		return gormOn(ctx, db, tx).Model(&account{ID: p.Account}).Clauses(clause.Returning{}).
-			Update("balance", gorm.Expr("balance + ?", p.Cents)).Error
+		result := gormOn(ctx, db, tx).Model(&account{ID: p.Account}).Clauses(clause.Returning{}).
+			Update("balance", gorm.Expr("balance + ?", p.Cents))
+		if result.Error == nil && result.RowsAffected == 0 {
+			return gorm.ErrRecordNotFound
+		}
+		return result.Error
 	}
 }
 

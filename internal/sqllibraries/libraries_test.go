@@ -3,6 +3,7 @@ package sqllibraries
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"strconv"
@@ -95,12 +96,10 @@ func TestNoLibraryEndsTheTransaction(t *testing.T) {
 	}
 	for name, library := range libraries {
 		for how, end := range ends {
-			_, err := b.inbox.Process(t.Context(), "billing", payments(1), func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
-				return inbox.WithSQL(ctx, tx, func(tx *sql.Tx) error {
-					require.NoError(t, library(t, db)(ctx, tx, payment{1, 5}), name)
-					require.Error(t, end(tx), how)
-					return nil
-				})
+			err := b.process(t, func(ctx context.Context, tx *sql.Tx) error {
+				require.NoError(t, library(t, db)(ctx, tx, payment{1, 5}), name)
+				require.Error(t, end(tx), how)
+				return nil
 			})
 			require.ErrorIs(t, err, inbox.ErrTransactionControl, "%s, %s", name, how)
 			require.Zero(t, b.Int(t, "select sum(balance) from %s.accounts"), "%s, %s", name, how)
@@ -121,6 +120,59 @@ func TestNestedTransactionOfGORMIsASavepoint(t *testing.T) {
 		return g.Transaction(func(g *gorm.DB) error { return g.Save(&account{p.Account, p.Cents}).Error })
 	}, 100, payments(10))
 	require.Equal(t, 55, b.Int(t, "select sum(balance) from %s.accounts"))
+}
+
+// process makes one attempt at a message.
+func (b bank) process(t *testing.T, f func(context.Context, *sql.Tx) error) error {
+	_, err := b.inbox.Process(t.Context(), "billing", payments(1), func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+		return inbox.WithSQL(ctx, tx, func(tx *sql.Tx) error { return f(ctx, tx) })
+	})
+	return err
+}
+
+// GORM drops the error of its rollback, so the handler believes that its first booking is undone.
+func TestRollbackThatWasNotSentFailsTheAttempt(t *testing.T) {
+	t.Parallel()
+	b := newBank(t)
+	db := openGORM(t, openSQL(t, b.pool))
+	err := b.process(t, func(ctx context.Context, tx *sql.Tx) error {
+		var open *sql.Rows
+		require.EqualError(t, gormOn(ctx, db, tx).Transaction(func(g *gorm.DB) (err error) {
+			require.NoError(t, withSQL(ctx, tx, payment{1, 5}))
+			open, err = g.Raw("select 1").Rows()
+			return errors.Join(err, errors.New("undo"))
+		}), "undo")
+		require.NoError(t, open.Close())
+		return withSQL(ctx, tx, payment{1, 5})
+	})
+	require.Zero(t, b.Int(t, "select sum(balance) from %s.accounts"))
+	require.ErrorContains(t, err, "close all rows")
+}
+
+type panickingValuer struct{}
+
+func (panickingValuer) Value() (driver.Value, error) { panic("no value") }
+
+func TestPanicOfAnArgumentCannotBeIgnored(t *testing.T) {
+	t.Parallel()
+	b := newBank(t)
+	err := b.process(t, func(ctx context.Context, tx *sql.Tx) error {
+		_ = tx.QueryRowContext(ctx, credit, panickingValuer{}, 1)
+		return nil
+	})
+	require.ErrorAs(t, err, new(*consumer.PanicError))
+	require.Zero(t, b.Processed(t))
+}
+
+func TestNoRecipeBooksToAMissingAccount(t *testing.T) {
+	t.Parallel()
+	b := newBank(t)
+	for name, library := range libraries {
+		book := library(t, openSQL(t, b.pool))
+		err := b.process(t, func(ctx context.Context, tx *sql.Tx) error { return book(ctx, tx, payment{404, 5}) })
+		require.Error(t, err, name)
+		require.Regexp(t, "no rows|not found", err.Error(), name)
+	}
 }
 
 func TestGORMUnderFaults(t *testing.T) {

@@ -4,15 +4,27 @@ import (
 	"context"
 	"database/sql/driver"
 	"errors"
+	"fmt"
 	"runtime/debug"
+	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/ackafter/ackafter/consumer"
 )
 
 // conn is driver, connector, connection and transaction, since there is just one of each.
-type conn struct{ tx pgx.Tx }
+type conn struct {
+	tx    pgx.Tx
+	fault atomic.Pointer[error] // the first that fails Run, even if its caller ignores it
+}
+
+func (c *conn) fail(err error) error {
+	c.fault.CompareAndSwap(nil, &err)
+	return err
+}
 
 var (
 	_ driver.ExecerContext     = (*conn)(nil)
@@ -39,14 +51,22 @@ func (c *conn) Prepare(sql string) (driver.Stmt, error) { return stmt{c, sql}, n
 
 func (c *conn) ExecContext(ctx context.Context, sql string, args []driver.NamedValue) (driver.Result, error) {
 	tag, err := c.tx.Exec(ctx, sql, arguments(args)...)
+	if err != nil && pgconn.SafeToRetry(err) && isRollback(sql) {
+		// GORM drops this error, and what was to be undone would be committed.
+		err = c.fail(fmt.Errorf("a rollback to a savepoint was not sent: close all rows before it, and give it a live context: %w", err))
+	}
 	return driver.RowsAffected(tag.RowsAffected()), err
+}
+
+func isRollback(sql string) bool {
+	return strings.HasPrefix(strings.ToLower(strings.TrimSpace(sql)), "rollback")
 }
 
 func (c *conn) QueryContext(ctx context.Context, sql string, args []driver.NamedValue) (_ driver.Rows, err error) {
 	defer func() {
 		// After the panic of an argument database/sql would keep a lock, and Run would wait for ever.
 		if v := recover(); v != nil {
-			err = &consumer.PanicError{Value: v, Stack: debug.Stack()}
+			err = c.fail(&consumer.PanicError{Value: v, Stack: debug.Stack()})
 		}
 	}()
 	result, err := c.tx.Query(ctx, sql, arguments(args, binaryColumns)...)

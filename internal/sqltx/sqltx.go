@@ -17,7 +17,8 @@ var ErrControl = errors.New("the method Commit or Rollback was called on a *sql.
 // Run calls f with tx as a *sql.Tx, and leaves tx open. When f has returned, Run waits for
 // statements that are still running and closes rows that are still open; further calls get
 // sql.ErrTxDone. It returns the error of f, together with ErrControl if f has tried to end the
-// transaction.
+// transaction. It also fails after a rollback to a savepoint that pgx could not send, and after
+// the panic of a query's argument.
 func Run(ctx context.Context, tx pgx.Tx, f func(*sql.Tx) error) (err error) {
 	c := &conn{tx: tx}
 	db := sql.OpenDB(c) // it has a goroutine, so a DB that was kept would need a Close of the user's
@@ -31,6 +32,9 @@ func Run(ctx context.Context, tx pgx.Tx, f func(*sql.Tx) error) (err error) {
 		// Only the first call that ends a *sql.Tx reaches the driver.
 		if errors.Is(lent.Rollback(), sql.ErrTxDone) && !errors.Is(err, ErrControl) {
 			err = errors.Join(err, ErrControl)
+		}
+		if fault := c.fault.Load(); fault != nil && !errors.Is(err, *fault) {
+			err = errors.Join(err, *fault)
 		}
 	}()
 	return f(lent)
