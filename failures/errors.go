@@ -9,8 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/ackafter/ackafter/internal/syncrep"
 )
 
 // Errors to test for with errors.Is.
@@ -27,6 +25,10 @@ var (
 	ErrCursor = errors.New("failures: not a cursor of this package")
 	// ErrChanged says that the body no longer has the revision given to Store.IfRevision.
 	ErrChanged = errors.New("failures: somebody else has edited the message meanwhile: look at it again")
+	// ErrUnconfirmed says that a change may be made, but its commit was not confirmed: the context
+	// ended, the connection was lost, or the wait for a synchronous standby was cancelled.
+	ErrUnconfirmed = errors.New("failures: the change is not confirmed: it may be made, and a failover may undo it; " +
+		"look again once the database answers and its standby has caught up")
 	// ErrNoHistory says that the table operator_actions is missing, or closed to the role.
 	ErrNoHistory = errors.New("failures: there is no table to keep original bodies and who did what: " +
 		"run `ackafter migrate` or migrations.Apply, and grant select, insert on operator_actions to this role")
@@ -46,9 +48,6 @@ const (
 func (s *Store) explain(ctx context.Context, err error) error {
 	if err == nil || errors.Is(err, ErrNotFound) || errors.Is(err, ErrChanged) {
 		return err
-	}
-	if errors.Is(err, syncrep.ErrCancelled) {
-		return fmt.Errorf("failures: %w, and a failover would undo it: rely on the change only if you still see it when the standby is back", err)
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("failures: %w: %w", context.Cause(ctx), err)

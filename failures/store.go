@@ -32,8 +32,8 @@ type Config struct {
 // It is safe for concurrent use, also with other processes and with workers.
 // Make it with New.
 //
-// With a synchronous standby, give the pool inbox.OnNotice. A change whose wait for the standby
-// is cancelled then returns an error: it is made, but a failover would undo it.
+// Each change may return ErrUnconfirmed. With a synchronous standby, give the pool inbox.OnNotice:
+// without it a cancelled wait for the standby passes for a success.
 type Store struct {
 	pool              *pgxpool.Pool
 	cfg               Config
@@ -75,6 +75,10 @@ func New(pool *pgxpool.Pool, cfg Config) (*Store, error) {
 	}, nil
 }
 
+// durable makes a commit wait for the disk, and the server tell of a cancelled wait for a standby.
+// An operator acts on the answer, such as by booking a discarded payment by hand.
+const durable = "; set local client_min_messages = warning; select " + syncrep.DurableSQL
+
 // inTx runs do in a transaction of its own. It is READ COMMITTED, so that a statement which
 // waited for a worker sees the changes of that worker.
 func (s *Store) inTx(ctx context.Context, mode pgx.TxAccessMode, do func(pgx.Tx) error) error {
@@ -83,18 +87,26 @@ func (s *Store) inTx(ctx context.Context, mode pgx.TxAccessMode, do func(pgx.Tx)
 		return s.explain(ctx, err)
 	}
 	defer conn.Release()
-	options := pgx.TxOptions{IsoLevel: pgx.ReadCommitted, AccessMode: mode}
-	err = pgx.BeginTxFunc(ctx, conn, options, func(tx pgx.Tx) error {
+	begin, written := s.begin, false
+	if mode == pgx.ReadWrite {
+		begin += durable
+	}
+	err = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.ReadCommitted, AccessMode: mode}, func(tx pgx.Tx) error {
 		// Without arguments pgx uses the simple protocol, which takes many statements at once.
-		if _, err := tx.Exec(ctx, s.begin); err != nil {
+		if _, err := tx.Exec(ctx, begin); err != nil {
 			return err
 		}
-		return do(tx)
+		err := do(tx)
+		written = err == nil && mode == pgx.ReadWrite
+		return err
 	})
-	if err == nil && mode == pgx.ReadWrite {
-		err = syncrep.Check(ctx, conn)
+	if !written {
+		return s.explain(ctx, err)
 	}
-	return s.explain(ctx, err)
+	if err = cmp.Or(err, syncrep.Check(ctx, conn)); err != nil {
+		return errors.Join(ErrUnconfirmed, s.explain(ctx, err))
+	}
+	return nil
 }
 
 // read runs one query in a read-only transaction, so that it works on a standby, too.

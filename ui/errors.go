@@ -31,6 +31,8 @@ func explain(err error) *refusal {
 	switch {
 	case errors.As(err, &known):
 		return known
+	case errors.Is(err, failures.ErrUnconfirmed):
+		return &refusal{http.StatusServiceUnavailable, "The change is not confirmed", err.Error()}
 	case errors.Is(err, failures.ErrNotFound):
 		return &refusal{http.StatusNotFound, "The message is not set aside", unchanged + " A worker or another operator may have been quicker.\n\n" + err.Error()}
 	case errors.Is(err, failures.ErrChanged):

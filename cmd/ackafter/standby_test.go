@@ -24,20 +24,23 @@ func TestWhatTheStandbyLacksIsNotReportedAsDone(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	db := pgtest.On(t, server.URL())
+	const careless = "&synchronous_commit=off&client_min_messages=error"
 	s := &shell{Scene: operatortest.New(t, db), t: t,
-		env: map[string]string{"DATABASE_URL": server.URL() + "&synchronous_commit=on", "ACKAFTER_SCHEMA": db.Schema}}
-	s.SetAside("billing", operatortest.Payment("m1", "{}"), consumer.ReasonPermanent, "no account")
+		env: map[string]string{"DATABASE_URL": server.URL() + careless, "ACKAFTER_SCHEMA": db.Schema}}
 
-	for _, line := range []string{"failures retry --yes", "failures retry m1", "failures edit m1 --file -", "failures discard m1 --note why"} {
-		var out strings.Builder
-		code := make(chan int, 1)
-		go func() {
-			code <- run(t.Context(), process{strings.NewReader(`{"cents": 1}`), &out, &out, s.getenv}, strings.Fields(line))
-		}()
-		require.Eventually(t, func() bool {
-			return db.Int(t, "select count(pg_cancel_backend(pid)) from pg_stat_activity where wait_event = 'SyncRep'") == 0 && len(code) > 0
-		}, time.Minute, 10*time.Millisecond)
-		assert.Equal(t, 1, <-code, line)
-		assert.Contains(t, out.String(), "a failover would undo it", line)
+	for _, end := range []string{"pg_cancel_backend", "pg_terminate_backend"} {
+		s.SetAside("billing", operatortest.Payment(end, "{}"), consumer.ReasonPermanent, "no account")
+		for _, line := range []string{"retry --yes", "retry " + end, "edit --file - " + end, "discard --note why " + end} {
+			var out strings.Builder
+			code := make(chan int, 1)
+			go func() {
+				code <- run(t.Context(), process{strings.NewReader(`{"cents": 1}`), &out, &out, s.getenv}, strings.Fields("failures "+line))
+			}()
+			require.Eventually(t, func() bool {
+				return db.Int(t, "select count("+end+"(pid)) from pg_stat_activity where wait_event = 'SyncRep'") == 0 && len(code) > 0
+			}, time.Minute, 10*time.Millisecond)
+			assert.Equal(t, 1, <-code, line)
+			assert.Contains(t, out.String(), "the change is not confirmed", line)
+		}
 	}
 }
