@@ -46,11 +46,11 @@ func run(ctx context.Context, args []string) error {
 	if len(args) != 3 {
 		return errors.New("usage: publish kafka|rabbitmq ID BODY")
 	}
-	var body struct{ Account string }
+	var body struct{ Account json.RawMessage } // a name or a number
 	if err := json.Unmarshal([]byte(args[2]), &body); err != nil {
 		return fmt.Errorf("the body: %w", err)
 	}
-	p := payment{ID: args[1], Account: body.Account, Body: []byte(args[2])}
+	p := payment{ID: args[1], Account: strings.Trim(string(body.Account), `"`), Body: []byte(args[2])}
 	switch args[0] {
 	case "kafka":
 		return toKafka(ctx, strings.Split(local.Getenv("KAFKA_BROKERS"), ","), cmp.Or(os.Getenv("TOPIC"), "payments"), p)

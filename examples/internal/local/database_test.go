@@ -34,7 +34,7 @@ func TestWithoutTheArchiveTheErrorNamesTheVariable(t *testing.T) {
 
 	_, _, err := start(t.Context())
 
-	require.ErrorContains(t, err, "no version found")
+	require.ErrorContains(t, err, ".jar answers 404 Not Found")
 	require.ErrorContains(t, explain(t.Context(), err), "Set DATABASE_URL")
 }
 

@@ -62,7 +62,11 @@ func serve(ctx context.Context) (err error) {
 	download, cancel := context.WithTimeout(ctx, downloadLimit)
 	defer cancel()
 	http.DefaultClient.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
-		return http.DefaultTransport.RoundTrip(r.WithContext(download))
+		response, err := http.DefaultTransport.RoundTrip(r.WithContext(download))
+		if err == nil && response.StatusCode >= http.StatusBadRequest { // the library calls each "no version found"
+			fmt.Fprintln(os.Stderr, r.URL.Redacted(), "answers", response.StatusCode, http.StatusText(response.StatusCode))
+		}
+		return response, err
 	})
 
 	server := embedded.NewDatabase(config)
