@@ -14,6 +14,8 @@ import (
 // The error wraps pgx.ErrNoRows or pgx.ErrTooManyRows, or is that of Exec. ExecOne undoes nothing:
 // return the error, and the attempt is rolled back. It is not consumer.Permanent, since another
 // message may yet bring the row.
+//
+// Rows are counted as in the command tag: those of the last statement, not those of its WITH clause.
 func ExecOne(ctx context.Context, tx pgx.Tx, sql string, args ...any) error {
 	tag, err := tx.Exec(ctx, sql, args...)
 	if err != nil || tag.RowsAffected() == 1 {
