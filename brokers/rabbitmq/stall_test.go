@@ -125,7 +125,7 @@ func TestStalledSocketDoesNotHoldUpClose(t *testing.T) {
 	dial, last := recordingDial()
 	s := newSource(t, rabbitmq.Config{
 		URL: url, Queue: c.queue, AMQP: amqp.Config{Dial: dial},
-		WriteTimeout: time.Hour, CloseTimeout: 5 * time.Second, // also for the steps before the stall
+		WriteTimeout: time.Hour, CloseTimeout: 2 * time.Second, // also for the steps before the stall
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -144,10 +144,11 @@ func TestStalledSocketDoesNotHoldUpClose(t *testing.T) {
 	eventually(t, "one is handed back", func() bool { return must(t, c) == 1 })
 	last().stalled.Store(true)
 	close(finish)
-	eventually(t, "a write is stalled", last().blocked.Load)
-	eventually(t, "Run returns", func() bool { return len(done) > 0 })
-	if err := <-done; err != nil {
+	if err := returnsSoon(t, done); err != nil {
 		t.Error(err)
+	}
+	if !last().blocked.Load() {
+		t.Error("no write has met the stall")
 	}
 	c.wantAgain(s, "begun", "not begun")
 }
