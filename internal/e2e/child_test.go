@@ -129,9 +129,14 @@ func liveHeap() uint64 {
 }
 
 func (c *childWorker) run() error {
-	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	terminated, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { c.print("stopping") })()
+	defer context.AfterFunc(terminated, func() {
+		cancel() // first, so that the contexts derived from it have ended when the test reads the line
+		c.print("stopping")
+	})()
 	database, err := pgxpool.ParseConfig(c.spec.DatabaseURL)
 	if err != nil {
 		return err
