@@ -57,6 +57,15 @@ func TestEmbeddedInALoop(t *testing.T) {
 	}
 }
 
+func TestInAnApp(t *testing.T) {
+	t.Parallel()
+	for _, broker := range testmain.Size([]string{"rabbitmq"}, []string{"rabbitmq", "kafka"}) {
+		code, last, all := drillFor(t, "-broker", broker, "-embed", "app", "-outbox", "-messages", "250", "-kills", "4", "-workers", "2")
+		require.Equal(t, exitClean, code, all)
+		require.Regexp(t, `effects=250 lost=0 doubled=0 balanced=yes$`, last, all)
+	}
+}
+
 func TestOverKafka(t *testing.T) {
 	t.Parallel()
 	kafkatest.Brokers(t)
@@ -82,7 +91,8 @@ func TestInvalidFlagsAreRejected(t *testing.T) {
 	for args, want := range map[string]string{
 		"-broker pulsar":            `unknown broker "pulsar": there is kafka, rabbitmq`,
 		"-messages 100 -kills 20":   "-kills 20 needs at least -messages 1050",
-		"-embed pull":               "must be once or push",
+		"-embed pull":               "must be app, once or push",
+		"-embed app -inbox=off":     "has every protection",
 		"-embed once -outbox":       "cannot be combined",
 		"-messages 0":               "at least 1",
 		"-inbox maybe":              "must be on or off",

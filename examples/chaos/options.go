@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -34,7 +35,7 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	flags := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	flags.StringVar(&o.broker, "broker", "rabbitmq", "the broker: "+drill.BrokerNames())
-	flags.StringVar(&o.embed, "embed", "", "give the workers their own loop: once (inbox.Once) or push (brokers/push)")
+	flags.StringVar(&o.embed, "embed", "", "how workers use the library: app (ackafter.Open), once (inbox.Once) or push (brokers/push)")
 	flags.IntVar(&o.messages, "messages", 5000, "how many transfer `orders` to send")
 	flags.IntVar(&o.kills, "kills", 20, "how many workers to kill")
 	flags.IntVar(&o.workers, "workers", 3, "how many worker `processes` to run at once; 2 with -failover")
@@ -89,8 +90,10 @@ func (o options) validate() error {
 
 func (o options) validateEmbed() error {
 	switch {
-	case o.embed != "" && o.embed != drill.EmbedOnce && o.embed != drill.EmbedPush:
-		return errors.New("-embed must be once or push")
+	case !slices.Contains([]string{"", drill.EmbedApp, drill.EmbedOnce, drill.EmbedPush}, o.embed):
+		return errors.New("-embed must be app, once or push")
+	case o.embed == drill.EmbedApp && (o.demo || !bool(o.inbox) || o.outbox == outboxOff || !bool(o.rewind)):
+		return errors.New("-embed app has every protection, and cannot be combined with -demo, -inbox=off, -outbox=off or -rewind=off")
 	case o.embed == drill.EmbedOnce && (o.demo || !bool(o.inbox) || o.outbox != "" || o.maxBatch > 1):
 		return errors.New("-embed once cannot be combined with -demo, -inbox=off, -outbox or -max-batch")
 	}

@@ -120,7 +120,10 @@ func (s *soak) open(t *testing.T, ctx context.Context, fail func(error), log *os
 		{Broker: "kafka", BrokerURL: s.kafka.url, BrokerVia: s.kafka.proxy.Addr()},
 	} {
 		l.DatabaseURL, l.NoInbox, l.Faulty, l.Log = s.postgres.url, s.noInbox, true, log
-		l.Batches = []drill.Batch{{Max: 20}, {Max: 1}, {Max: 50, Queued: !s.noInbox}}
+		// Apps run beside a plain runner, as they do during a rolling deployment.
+		protected := !s.noInbox
+		l.KeepOrder = protected
+		l.Batches = []drill.Batch{{Max: 20}, {Max: 1, App: protected}, {Max: 50, Queued: protected, App: protected}}
 		d, err := drill.Open(ctx, l, fail)
 		require.NoError(t, err)
 		t.Cleanup(func() {

@@ -27,7 +27,7 @@ type Config struct {
 	BrokerVia string
 	// DatabaseURL is the address of PostgreSQL.
 	DatabaseURL string
-	// Embed is EmbedOnce or EmbedPush for workers with their own loop. Empty means a plain runner.
+	// Embed is EmbedApp, or EmbedOnce or EmbedPush for workers with their own loop. Empty means a plain runner.
 	Embed string
 	// NoInbox disables deduplication.
 	NoInbox bool
@@ -54,6 +54,7 @@ type Config struct {
 type Batch struct {
 	Max    int  // orders in a transaction, at least 1
 	Queued bool // pipeline the statements with inbox.Queue
+	App    bool // use EmbedApp, whatever Config.Embed is
 }
 
 // Drill is a queue, a ledger, and the workers between them.

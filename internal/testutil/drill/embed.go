@@ -13,6 +13,7 @@ import (
 
 // Values of Config.Embed.
 const (
+	EmbedApp  = "app"  // an ackafter.App with its defaults
 	EmbedOnce = "once" // the loop calls inbox.Once in its own transaction
 	EmbedPush = "push" // the loop passes messages to a runner through package push
 )
@@ -52,7 +53,7 @@ func runOnce(ctx context.Context, c workerConfig, fp *failpoint, pool *pgxpool.P
 			return err
 		}
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-			verdict, err := inbox.Once(ctx, tx, inbox.Delivery{Subscriber: "ledger", ID: id, Body: ms[0].Body, Schema: c.Name})
+			verdict, err := inbox.Once(ctx, tx, inbox.Delivery{Subscriber: subscriber, ID: id, Body: ms[0].Body, Schema: c.Name})
 			switch verdict {
 			case consumer.Processed:
 				return book.Handle(ctx, tx, ms[0])

@@ -55,17 +55,23 @@ func (p *trappedPublisher) Publish(ctx context.Context, ms []*consumer.Message) 
 	return p.Publisher.Publish(ctx, ms)
 }
 
+// dispatcherPoll is short, because a busy dispatcher could otherwise starve an armed one.
+const dispatcherPoll = 20 * time.Millisecond
+
 // dispatch is the main function of a dispatcher process.
 func dispatch(ctx context.Context, c workerConfig, publisher brokers.Publisher) error {
 	trapped := &trappedPublisher{publisher, trap{parent: &parentPipe{out: os.Stdout}}}
 	go readCommands(os.Stdin, trapped.arm)
+	if c.Embed == EmbedApp {
+		trapped.parent.report(lineServing)
+		return dispatchInApp(ctx, c, trapped)
+	}
 	pool, err := openPool(ctx, c.DatabaseURL, 2)
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
-	// With a longer poll interval, a busy dispatcher could starve an armed one.
-	d, err := outbox.New(outbox.Config{Pool: pool, Schema: c.Name, Publisher: trapped, Poll: 20 * time.Millisecond})
+	d, err := outbox.New(outbox.Config{Pool: pool, Schema: c.Name, Publisher: trapped, Poll: dispatcherPoll})
 	if err != nil {
 		return err
 	}

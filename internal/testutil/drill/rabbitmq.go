@@ -19,6 +19,9 @@ func (rabbitMQ) variable() string { return "AMQP_URL" }
 // rabbitPrefetch is small, so that every worker gets messages from each round.
 const rabbitPrefetch = 16
 
+// keyHeader carries an order's key, as it does for events from the outbox.
+const keyHeader = "ackafter-key"
+
 func (rabbitMQ) source(c Config, queue string, maxBatch int) (consumer.Source, error) {
 	return rabbitmq.New(rabbitmq.Config{
 		URL: c.BrokerURL, Queue: queue, Prefetch: max(rabbitPrefetch, maxBatch), Backoff: consumer.Backoff{Max: reconnectLimit},

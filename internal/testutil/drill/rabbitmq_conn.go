@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -71,6 +72,7 @@ func (l *rabbitConn) publish(ctx context.Context, queue string, orders []Order) 
 		}
 		confirmations[i], err = l.ch.PublishWithDeferredConfirmWithContext(ctx, "", queue, true, false, amqp.Publishing{
 			MessageId: o.ID, ContentType: "application/json", DeliveryMode: amqp.Persistent, Timestamp: time.Now(), Body: body,
+			Headers: amqp.Table{keyHeader: strconv.Itoa(o.From)},
 		})
 		if err != nil {
 			return fmt.Errorf("publish %s: %w", o.ID, err)

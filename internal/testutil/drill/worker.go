@@ -27,6 +27,8 @@ const exitOrphaned = 3
 // handlers is how many orders a worker handles at once.
 const handlers = 4
 
+const subscriber = "ledger"
+
 type workerConfig struct {
 	Config
 	Name       string
@@ -92,6 +94,14 @@ func work(ctx context.Context) error {
 	defer cancel()
 	reporter.Go(func() { fp.parent.reportUsage(ctx) })
 
+	if c.Embed == EmbedApp || c.Batch.App {
+		return consumeInApp(ctx, c, fp)
+	}
+	return consume(ctx, c, fp, control)
+}
+
+// consume is the main function of a worker with a pool of its own.
+func consume(ctx context.Context, c workerConfig, fp *failpoint, control *noOutbox) error {
 	pool, err := openPool(ctx, c.DatabaseURL, handlers+1)
 	if err != nil {
 		return err
@@ -140,7 +150,7 @@ func newRunner(c workerConfig, fp *failpoint, control *noOutbox, pool *pgxpool.P
 		workers = 1 // on few accounts, batches of one process would wait for each other
 	}
 	config := consumer.Config[pgx.Tx]{
-		Subscriber:   "ledger",
+		Subscriber:   subscriber,
 		Source:       fp,
 		Inbox:        in,
 		MessageID:    fp.messageID,
@@ -149,15 +159,21 @@ func newRunner(c workerConfig, fp *failpoint, control *noOutbox, pool *pgxpool.P
 		Workers:      workers,
 		Rewind:       c.Rewind,
 		KeepOrder:    c.KeepOrder,
-		StartTimeout: 2 * time.Minute,         // it may start during a server restart
-		CrashLimit:   1000,                    // the kills are not caused by messages
-		DrainTimeout: 1500 * time.Millisecond, // below the Kafka rebalance timeout
+		Key:          func(m *consumer.Message) []byte { return []byte(m.Headers.Get(keyHeader)) },
+		StartTimeout: 2 * time.Minute, // it may start during a server restart
 	}
 	if c.Embed == EmbedPush {
 		config.Source = pushSource(c, fp)
 	}
-	if c.Faulty {
-		injectFailures(&config)
-	}
+	c.adaptToDrill(&config)
 	return consumer.New(config)
+}
+
+// adaptToDrill changes the settings that only a drill needs.
+func (c workerConfig) adaptToDrill(config *consumer.Config[pgx.Tx]) {
+	config.CrashLimit = 1000                      // the kills are not caused by messages
+	config.DrainTimeout = 1500 * time.Millisecond // below the Kafka rebalance timeout
+	if c.Faulty {
+		injectFailures(config)
+	}
 }
