@@ -43,8 +43,8 @@ func TestOnlyStartOfBacklogGetsCrashMarkers(t *testing.T) {
 		f.start()
 		advance(time.Second)
 		require.Len(t, f.inbox.committed(), 2000)
-		require.Contains(t, in.noted.all(), "m855")
-		require.LessOrEqual(t, len(in.noted.all()), 600+2*256)
+		require.Contains(t, in.noted.all(), "m615")
+		require.Len(t, in.noted.all(), 600+16, "markers slow down the worker that must catch up")
 	})
 }
 

@@ -35,7 +35,7 @@ func (f *fetcher) run(ctx context.Context, s *streamState) error {
 			ts[i] = &tasks[i]
 			ts[i].m = m
 			ts[i].Bytes = sizeOf(m)
-			ts[i].trackCrashes = s.markers.shouldTrack(m)
+			ts[i].trackCrashes = s.markers.onDelivery(m)
 			if err := f.prepare(ts[i]); err != nil {
 				s.queue.Add(ts[:i]...) // so that the shutdown releases them
 				return err

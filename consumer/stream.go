@@ -82,6 +82,7 @@ func (s *streamState) take(b *batch) {
 	limit := s.batchLimit()
 	declined := 0
 	s.queue.Take(true, func() bool { return b.full(limit) || declined > maxDeclined }, func(t *task) bool {
+		s.markers.onTake(t)
 		behind := s.keys.onTake(t)
 		added := b.tryAdd(t, (behind || t.late) && t.crashes == 0)
 		if !added {

@@ -65,6 +65,7 @@ func (w *worker[Tx]) settle(ctx context.Context, b *batch, res result) {
 	var mismatches []*task
 	n := 0
 	for i, t := range b.tasks {
+		w.stream.markers.onSettled(t, verdicts[i])
 		switch verdicts[i] {
 		case Mismatch:
 			mismatches = append(mismatches, t)
@@ -74,7 +75,6 @@ func (w *worker[Tx]) settle(ctx context.Context, b *batch, res result) {
 			w.log.setAside(ctx, f.failure, f.err, false)
 			w.overtakes.add(f.failure)
 		case Processed:
-			w.stream.markers.onProcessed(t)
 			if earlier := w.overtakes.processed(t.m); earlier != "" && w.overtakes.warning.allow() {
 				w.log.overtook(ctx, t.m, earlier)
 			}
