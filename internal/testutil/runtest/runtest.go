@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
-	"slices"
 	"testing"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 // Messages returns n messages with unique IDs.
@@ -70,31 +70,16 @@ type Variant struct {
 	Config consumer.Config[pgx.Tx]
 }
 
-// Compare interleaves the variants for 20 s in rotating order. It reports each variant's median
-// rate and its median ratio to the first variant.
+// Compare drains one result of messages per turn; see [turns.Compare].
 func Compare(b *testing.B, messages func() []*consumer.Message, variants ...Variant) {
-	rates := make([][]float64, len(variants))
-	ratios := make([][]float64, len(variants))
-	for round, began := 0, time.Now(); time.Since(began) < 20*time.Second; round++ {
-		for turn := range variants {
-			i := (round + turn) % len(variants)
+	b.Helper()
+	const rounds = 30
+	var contenders []turns.Contender
+	for _, v := range variants {
+		contenders = append(contenders, turns.Contender{Name: v.Name, Turn: func() float64 {
 			ms := messages()
-			rates[i] = append(rates[i], float64(len(ms))/Drain(b, variants[i].Config, ms...).Seconds())
-		}
-		for i := range variants {
-			ratios[i] = append(ratios[i], rates[i][round]/rates[0][round])
-		}
+			return float64(len(ms)) / Drain(b, v.Config, ms...).Seconds()
+		}})
 	}
-	b.ReportMetric(0, "ns/op")
-	for i, v := range variants {
-		b.ReportMetric(median(rates[i]), v.Name+"-msgs/s")
-		if i > 0 {
-			b.ReportMetric(median(ratios[i]), v.Name+"/"+variants[0].Name)
-		}
-	}
-}
-
-func median(values []float64) float64 {
-	slices.Sort(values)
-	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+	turns.Compare(b, rounds, contenders...)
 }

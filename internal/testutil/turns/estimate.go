@@ -1,0 +1,62 @@
+package turns
+
+import (
+	"fmt"
+	"math"
+)
+
+// Estimate is a geometric mean with its 95% confidence interval.
+//
+// A median would ignore a cost that falls into few turns, such as a periodic write. An arithmetic mean
+// would be dominated by one stalled turn, and would change with the choice of the baseline.
+type Estimate struct {
+	Value float64 `json:"value"`
+	Low   float64 `json:"low"`
+	High  float64 `json:"high"`
+}
+
+// estimate applies Student's t interval to the logarithms of at least [MinRounds] positive samples.
+func estimate(samples []float64) Estimate {
+	n := float64(len(samples))
+	var mean, variance float64
+	for _, sample := range samples {
+		mean += math.Log(sample) / n
+	}
+	for _, sample := range samples {
+		deviation := math.Log(sample) - mean
+		variance += deviation * deviation / (n - 1)
+	}
+	margin := studentT(len(samples)-1) * math.Sqrt(variance/n)
+	return Estimate{Value: math.Exp(mean), Low: math.Exp(mean - margin), High: math.Exp(mean + margin)}
+}
+
+// studentT returns the 97.5th percentile of Student's t distribution, to within 0.2%.
+func studentT(degreesOfFreedom int) float64 {
+	table := [...]float64{1: 12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365}
+	if degreesOfFreedom < len(table) {
+		return table[degreesOfFreedom]
+	}
+	n := float64(degreesOfFreedom)
+	return 1.960 + 2.372/n + 2.823/(n*n) // the series in 1/n around the normal distribution
+}
+
+// Ratio is an [Estimate] of one rate divided by another.
+type Ratio Estimate
+
+// String returns a text such as "1.22 (1.18 to 1.26)". If the interval contains 1, the value is
+// indistinguishable from noise, and the text is like "no measurable difference (0.97 to 1.04)".
+func (r Ratio) String() string {
+	decimals := 2
+	if r.Value >= 10 {
+		decimals = 1
+	}
+	// Rounding outward keeps the printed interval from claiming more than was measured.
+	scale := math.Pow10(decimals)
+	low := math.Floor(r.Low*scale) / scale
+	high := math.Ceil(r.High*scale) / scale
+	interval := fmt.Sprintf("(%.*f to %.*f)", decimals, low, decimals, high)
+	if low <= 1 && 1 <= high {
+		return "no measurable difference " + interval
+	}
+	return fmt.Sprintf("%.*f %s", decimals, r.Value, interval)
+}
