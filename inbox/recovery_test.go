@@ -2,6 +2,7 @@ package inbox_test
 
 import (
 	"context"
+	stdsql "database/sql"
 	"fmt"
 	"net"
 	"strconv"
@@ -10,12 +11,15 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
 // recoveryFixture is a runner with KeepOrder that counts its round trips. Messages have the IDs 0, 1, 2 and so on.
@@ -210,20 +214,35 @@ func TestRecoveryHoldsNewMessagesBriefly(t *testing.T) {
 
 func TestRecoveryRetryNeverOverlapsItsKey(t *testing.T) {
 	t.Parallel()
-	for _, maxBatch := range []int{1, 10} {
-		t.Run(fmt.Sprint("MaxBatch=", maxBatch), func(t *testing.T) {
-			b := newRecoveryFixture(t, maxBatch)
+	variants := map[string]func(t *testing.T, b *recoveryFixture){
+		"single messages": func(*testing.T, *recoveryFixture) {},
+		"batches":         func(_ *testing.T, b *recoveryFixture) { b.cfg.MaxBatch = 10 },
+		"wrapped inbox": func(_ *testing.T, b *recoveryFixture) {
+			b.cfg.Inbox = struct {
+				consumer.Inbox[pgx.Tx]
+				consumer.FailureInbox[pgx.Tx]
+			}{b.Inbox, b.Inbox}
+		},
+		"database/sql": func(_ *testing.T, b *recoveryFixture) { b.cfg.Handler = inbox.SQL(b.incrementWithSQL) },
+		"PgBouncer": func(t *testing.T, b *recoveryFixture) {
+			bouncer, err := servers.StartPgBouncer(t.Context(), t.TempDir(), pgtest.URL(t), servers.PgBouncerConfig{PoolSize: 4})
+			servers.Require(t, err)
+			t.Cleanup(func() { require.NoError(t, bouncer.Close()) })
+			pc, err := pgxpool.ParseConfig(bouncer.URL())
+			require.NoError(t, err)
+			pc.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec
+			b.cfg.Inbox = b.inboxOn(pc, inbox.Config{})
+		},
+	}
+	for name, configure := range variants {
+		t.Run(name, func(t *testing.T) {
+			b := newRecoveryFixture(t, 1)
 			const stored, all, keys = 60, 160, 2
 			b.cfg.KeepOrder = false
 			b.cfg.RetryPoll = 10 * time.Millisecond
 			b.MustExec(t, "create table %s.balances as select 'k' || k as key, 0 as balance from generate_series(0, 1) k")
-			b.cfg.Handler = consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
-				var balance int
-				if err := tx.QueryRow(ctx, b.SQL("select balance, pg_sleep(0.003)::text from %s.balances where key = $1"), string(m.Key)).Scan(&balance, nil); err != nil {
-					return err
-				}
-				return inbox.Queue(tx, b.SQL("update %s.balances set balance = $2 where key = $1"), string(m.Key), balance+1)
-			})
+			b.cfg.Handler = consumer.HandlerFunc[pgx.Tx](b.increment)
+			configure(t, b)
 			b.store(stored, keys)
 			b.MustExec(t, "update %s.failed_messages set reason = 'failed', next_attempt_at = now()")
 			b.send(stored, all, keys)
@@ -236,6 +255,29 @@ func TestRecoveryRetryNeverOverlapsItsKey(t *testing.T) {
 			require.Equal(t, all, b.Int(t, "select sum(balance) from %s.balances"))
 		})
 	}
+}
+
+// A handler that reads a balance and then writes it loses an update if another one overlaps it.
+const (
+	readBalance  = "select balance from %s.balances, pg_sleep(0.003) where key = $1"
+	writeBalance = "update %s.balances set balance = $2 where key = $1"
+)
+
+func (b *recoveryFixture) increment(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+	var balance int
+	if err := tx.QueryRow(ctx, b.SQL(readBalance), string(m.Key)).Scan(&balance); err != nil {
+		return err
+	}
+	return inbox.Queue(tx, b.SQL(writeBalance), string(m.Key), balance+1)
+}
+
+func (b *recoveryFixture) incrementWithSQL(ctx context.Context, tx *stdsql.Tx, m *consumer.Message) error {
+	var balance int
+	if err := tx.QueryRowContext(ctx, b.SQL(readBalance), string(m.Key)).Scan(&balance); err != nil {
+		return err
+	}
+	_, err := tx.ExecContext(ctx, b.SQL(writeBalance), string(m.Key), balance+1)
+	return err
 }
 
 // A mismatch is set aside, so the next message of its key must wait, even in the same batch.

@@ -1,35 +1,73 @@
 package rabbitmq_test
 
 import (
+	"context"
 	"runtime"
-	"strings"
+	"strconv"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
+
+// gatedInbox processes one message for each value that it receives from turns.
+type gatedInbox struct{ turns chan struct{} }
+
+func (in gatedInbox) Process(ctx context.Context, _ string, _ []*consumer.Message,
+	_ func(context.Context, struct{}, []*consumer.Message) error) ([]consumer.Verdict, error) {
+	select {
+	case <-in.turns:
+		return []consumer.Verdict{consumer.Duplicate}, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// The limit is the one of docs/rabbitmq.md. The test measures the heap, so it is not parallel.
+func TestBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
+	const size = 512 << 10
+	prefetch := testmain.Size(16, 250)
+	url := brokerURL(t)
+	c := newClient(t, url, nil)
+	body := make([]byte, size)
+	for i := range 3 * prefetch {
+		c.sendAll(amqp.Publishing{MessageId: strconv.Itoa(i), Body: body})
+	}
+	in := gatedInbox{turns: make(chan struct{})}
+	runner, err := consumer.New(consumer.Config[struct{}]{
+		Subscriber:  "billing",
+		Source:      newSource(t, rabbitmq.Config{URL: url, Queue: c.queue, Prefetch: prefetch}),
+		Inbox:       in,
+		BufferBytes: 1 << 30, // so that Health counts every prefetched message
+		Handler:     consumer.HandlerFunc[struct{}](func(context.Context, struct{}, *consumer.Message) error { return nil }),
+	})
+	require.NoError(t, err)
+	before := liveHeap()
+	runInBackground(t, runner)
+	defer close(in.turns)
+
+	for _, waiting := range []int{2 * prefetch, prefetch} { // handled messages must not stay in memory
+		c.awaitWaiting(waiting)
+		eventually(t, "the prefetched messages have arrived", func() bool {
+			streams := runner.Health().Streams
+			return len(streams) == 1 && streams[0].Held == prefetch
+		})
+		grown := liveHeap() - before
+		t.Logf("%d prefetched messages held %d MiB", prefetch, grown>>20)
+		require.Less(t, grown, prefetch*size+2<<20)
+		for range prefetch {
+			in.turns <- struct{}{}
+		}
+	}
+}
 
 func liveHeap() int {
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&m)
 	return int(m.HeapAlloc)
-}
-
-// The test is not parallel, because it measures the heap.
-func TestBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
-	const size = 512 << 10
-	prefetch := testmain.Size(20, 250)
-	url := brokerURL(t)
-	c := newClient(t, url, nil)
-	c.sendNumbered(2*prefetch, strings.Repeat("x", size), true)
-	r := newWaitingRunner(t, newSource(t, rabbitmq.Config{URL: url, Queue: c.queue, Prefetch: prefetch}))
-	r.Pause()
-	before := liveHeap()
-	runInBackground(t, r)
-	c.awaitWaiting(prefetch)
-	eventually(t, "the prefetch has arrived", func() bool { return liveHeap()-before > prefetch*size*9/10 })
-	require.Less(t, liveHeap()-before, prefetch*size*5/4)
 }

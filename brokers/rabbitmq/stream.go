@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -69,12 +70,22 @@ func (s *stream) receive(deliveries <-chan amqp.Delivery) {
 	for raw := range deliveries {
 		d := &delivery{raw: raw, stream: s}
 		d.raw.Acknowledger = d
+		d.raw.Body = trimmed(raw.Body)
 		s.mu.Lock()
 		s.monitor.observe(&d.raw)
 		s.pushInOrder(d)
 		s.mu.Unlock()
 		syncutil.Signal(s.notEmpty)
 	}
+}
+
+// trimmed returns body without much spare capacity. The client grows a body frame by frame, which
+// leaves a third more memory in use than the message needs.
+func trimmed(body []byte) []byte {
+	if cap(body)-len(body) > len(body)/16 && len(body) > 4096 {
+		return bytes.Clone(body)
+	}
+	return body
 }
 
 // Name returns "queue " and the queue's name.
