@@ -39,10 +39,12 @@ func TestBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 	}
 	in := gatedInbox{turns: make(chan struct{})}
 	runner, err := consumer.New(consumer.Config[struct{}]{
-		Subscriber:  "billing",
-		Source:      newSource(t, rabbitmq.Config{URL: url, Queue: c.queue, Prefetch: prefetch}),
-		Inbox:       in,
-		BufferBytes: 1 << 30, // so that Health counts every prefetched message
+		Subscriber: "billing",
+		Source:     newSource(t, rabbitmq.Config{URL: url, Queue: c.queue, Prefetch: prefetch}),
+		Inbox:      in,
+		// The runner takes every prefetched message, so that Health counts them.
+		Buffer:      4 * prefetch,
+		BufferBytes: 1 << 30,
 		Handler:     consumer.HandlerFunc[struct{}](func(context.Context, struct{}, *consumer.Message) error { return nil }),
 	})
 	require.NoError(t, err)
