@@ -45,7 +45,7 @@ type admin struct {
 	addr      string
 	log       *slog.Logger
 	pool      *pgxpool.Pool
-	handler   http.Handler
+	mux       *http.ServeMux
 	lifecycle *service.Lifecycle[consumer.State]
 	parts     atomic.Pointer[[]healthReporter]
 
@@ -69,7 +69,7 @@ func newAdmin(cfg Config, pool *pgxpool.Pool) (*admin, error) {
 	mux.HandleFunc("/readyz", a.probeParts)
 	mux.HandleFunc("/readyz/database", a.probeDatabase)
 	mux.Handle("/", pages)
-	a.handler = mux
+	a.mux = mux
 	a.server = &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	return a, nil
 }

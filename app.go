@@ -197,7 +197,11 @@ func (a *App) Webhook(cfg webhook.Config) (*webhook.Endpoint, error) {
 //   - Every other path is the web UI if Config.Authenticate is set, and otherwise 404.
 //
 // The probes need no authentication, and their responses contain message IDs and error texts.
-func (a *App) Admin() http.Handler { return a.admin.handler }
+func (a *App) Admin() http.Handler { return a.admin.mux }
+
+// HandleAdmin adds a route of your own, such as "GET /metrics", to [App.Admin]. Like the probes, it needs
+// no authentication. It panics if the pattern is invalid or taken, as [http.ServeMux.Handle] does.
+func (a *App) HandleAdmin(pattern string, handler http.Handler) { a.admin.mux.Handle(pattern, handler) }
 
 // Run runs all parts until ctx is canceled or the process receives SIGTERM or an interrupt. It then
 // lets running handlers finish, and returns nil. A second signal ends the process.
