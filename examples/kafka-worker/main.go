@@ -1,14 +1,18 @@
 // Kafka-worker books payments from a topic, and is a template for your own worker.
 // DATABASE_URL and KAFKA_BROKERS (comma-separated host:port) are required; TOPIC,
-// GROUP and HTTP_ADDR have defaults. On SIGTERM or Ctrl-C it exits with status 0
-// within 30 seconds. After an error it exits with status 1.
+// GROUP, WORKERS and HTTP_ADDR have defaults. On SIGTERM or Ctrl-C it exits with
+// status 0 within 30 seconds. After an error it exits with status 1.
 package main
 
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"fmt"
 	"log/slog"
+	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -29,6 +33,10 @@ func main() {
 }
 
 func run(ctx context.Context) error {
+	workers, err := strconv.Atoi(cmp.Or(os.Getenv("WORKERS"), "4"))
+	if err != nil || workers < 1 {
+		return fmt.Errorf("WORKERS: must be a number of at least 1, is %q", os.Getenv("WORKERS"))
+	}
 	app, err := ackafter.Open(ctx, ackafter.Config{
 		DatabaseURL: os.Getenv("DATABASE_URL"),
 		Keep:        30 * 24 * time.Hour,
@@ -40,8 +48,17 @@ func run(ctx context.Context) error {
 	defer app.Close()
 	group := cmp.Or(os.Getenv("GROUP"), "billing")
 	source := kafka.Group(strings.Split(os.Getenv("KAFKA_BROKERS"), ","), group, cmp.Or(os.Getenv("TOPIC"), "payments"))
-	app.Consume(ackafter.Consumer{Name: group, Source: source, Handler: consumer.JSON(book), Workers: 4})
+	app.Consume(ackafter.Consumer{Name: group, Source: source, Handler: consumer.JSON(book), Workers: workers})
+	app.HandleAdmin("GET /partitions", partitions(source))
 	return app.Run(ctx)
+}
+
+// partitions serves the offsets and the lag of each partition.
+func partitions(source *kafka.Source) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(source.Partitions()) // fails only if the client has disconnected
+	}
 }
 
 // payment is the body of a message. Its ID is the header message-id, and its

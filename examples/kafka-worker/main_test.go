@@ -79,6 +79,8 @@ func TestWorker(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return db.Int(t, `select balance from %s.accounts where id = 'bob'`) > 0
 	}, limit, 20*time.Millisecond, "it must book the payments")
+	_, lag := get(address, "/partitions")
+	require.Contains(t, string(lag), topic.Name)
 	require.NoError(t, w.cmd.Process.Signal(syscall.SIGTERM))
 
 	require.Equal(t, 0, w.exitCode(), w.logs.String())
@@ -106,6 +108,13 @@ func TestWorkerSaysWhatIsMissing(t *testing.T) {
 	w := start(t, "DATABASE_URL="+pgtest.URL(t), "KAFKA_BROKERS=", "HTTP_ADDR="+porttest.Address(t))
 	require.Equal(t, 1, w.exitCode())
 	require.Contains(t, w.logs.String(), "Config.Brokers[0]")
+}
+
+func TestWorkerRejectsInvalidWorkers(t *testing.T) {
+	t.Parallel()
+	w := start(t, "WORKERS=0")
+	require.Equal(t, 1, w.exitCode())
+	require.Contains(t, w.logs.String(), "WORKERS: must be a number of at least 1")
 }
 
 // testPayment has a fixed key, so that payments are booked in order.

@@ -9,84 +9,90 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"log"
+	"log/slog"
 	"os"
 	"os/signal"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/examples/internal/local"
-	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/migrations"
 )
 
 func main() {
+	slog.SetLogLoggerLevel(slog.LevelError) // omit the startup lines
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	if err := run(ctx); err != nil {
-		log.Fatal(err)
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
 	}
 }
 
+// book is the handler. Its insert commits together with the message's deduplication record.
+func book(ctx context.Context, tx pgx.Tx, payment struct{ ID string }) error {
+	_, err := tx.Exec(ctx, `insert into quickstart values ($1)`, payment.ID)
+	return err
+}
+
 func run(ctx context.Context) error {
-	url, stop, err := local.Database(ctx) // in production: os.Getenv("DATABASE_URL")
+	url, stopDatabase, err := local.Database(ctx) // in production: os.Getenv("DATABASE_URL")
 	if err != nil {
 		return err
 	}
-	defer stop()
-	pool, err := pgxpool.New(ctx, url)
+	defer stopDatabase()
+
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	app, err := ackafter.Open(ctx, ackafter.Config{DatabaseURL: url, Keep: 30 * 24 * time.Hour})
 	if err != nil {
 		return err
 	}
-	defer pool.Close()
-	if err := migrations.Apply(ctx, pool, migrations.Config{}); err != nil { // creates the library's tables
-		return err
-	}
-	if _, err := pool.Exec(ctx, `create table if not exists quickstart (payment text)`); err != nil {
+	defer app.Close()
+	if _, err := app.Pool().Exec(ctx, `create table if not exists quickstart (payment text)`); err != nil {
 		return err
 	}
 
 	broker := memory.New() // in production: rabbitmq.Queue(os.Getenv("AMQP_URL"), "payments")
-	ids := []string{rand.Text(), rand.Text(), rand.Text()}
-	for _, id := range ids {
-		m := &consumer.Message{ID: id, Body: fmt.Appendf(nil, `{"id": %q}`, id)}
-		broker.Publish(m, m) // twice, like a producer that missed the first confirmation
-	}
-	if err := book(ctx, pool, broker); err != nil {
+	ids := publishTwice(broker)
+	app.Consume(ackafter.Consumer{Name: "quickstart", Source: broker, Handler: consumer.JSON(book)})
+	if err := runUntilDrained(ctx, app, broker); err != nil {
 		return err
 	}
 
 	var bookings, payments int
-	if err := pool.QueryRow(ctx, `select count(*), count(distinct payment) from quickstart
-		where payment = any ($1)`, ids).Scan(&bookings, &payments); err != nil {
+	err = app.Pool().QueryRow(ctx, `select count(*), count(distinct payment) from quickstart where payment = any ($1)`, ids).
+		Scan(&bookings, &payments)
+	if err != nil {
 		return err
 	}
 	fmt.Printf("6 deliveries of 3 payments: %d payments are booked, %d times in all\n", payments, bookings)
 	return nil
 }
 
-// book runs the worker until the broker is empty. A production worker runs until it gets a signal.
-func book(ctx context.Context, pool *pgxpool.Pool, broker *memory.Broker) error {
-	runner, err := consumer.New(consumer.Config[pgx.Tx]{
-		Subscriber: "quickstart",
-		Source:     broker,
-		Inbox:      inbox.New(pool),
-		Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, payment struct{ ID string }) error {
-			_, err := tx.Exec(ctx, `insert into quickstart values ($1)`, payment.ID)
-			return err
-		}),
-	})
-	if err != nil {
-		return err
+// publishTwice sends three payments twice each, like a producer that has missed the first confirmations.
+func publishTwice(broker *memory.Broker) (ids []string) {
+	for range 3 {
+		id := rand.Text()
+		m := &consumer.Message{ID: id, Body: fmt.Appendf(nil, `{"id": %q}`, id)}
+		broker.Publish(m, m)
+		ids = append(ids, id)
 	}
-	ctx, stop := context.WithTimeout(ctx, time.Minute)
+	return ids
+}
+
+// runUntilDrained stops the app when the broker is empty. A production worker only calls app.Run.
+func runUntilDrained(ctx context.Context, app *ackafter.App, broker *memory.Broker) error {
+	ctx, stop := context.WithCancel(ctx)
 	drained := make(chan error, 1)
-	go func() { drained <- broker.Drained(ctx); stop() }()
-	err = runner.Run(ctx)
+	go func() {
+		defer stop()
+		drained <- broker.Drained(ctx)
+	}()
+	err := app.Run(ctx)
 	stop()
 	return cmp.Or(err, <-drained)
 }

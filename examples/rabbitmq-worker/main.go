@@ -1,5 +1,5 @@
 // Rabbitmq-worker books payments from a queue, and is a template for your own worker.
-// DATABASE_URL and AMQP_URL are required; QUEUE, SUBSCRIBER and HTTP_ADDR have
+// DATABASE_URL and AMQP_URL are required; QUEUE, SUBSCRIBER, WORKERS and HTTP_ADDR have
 // defaults. On SIGTERM or Ctrl-C it exits with status 0 within 30 seconds.
 // After an error it exits with status 1.
 package main
@@ -7,8 +7,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"os"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -28,6 +30,10 @@ func main() {
 }
 
 func run(ctx context.Context) error {
+	workers, err := strconv.Atoi(cmp.Or(os.Getenv("WORKERS"), "4"))
+	if err != nil || workers < 1 {
+		return fmt.Errorf("WORKERS: must be a number of at least 1, is %q", os.Getenv("WORKERS"))
+	}
 	app, err := ackafter.Open(ctx, ackafter.Config{
 		DatabaseURL: os.Getenv("DATABASE_URL"),
 		Keep:        30 * 24 * time.Hour,
@@ -39,7 +45,7 @@ func run(ctx context.Context) error {
 	defer app.Close()
 	name := cmp.Or(os.Getenv("SUBSCRIBER"), "billing")
 	source := rabbitmq.Queue(os.Getenv("AMQP_URL"), cmp.Or(os.Getenv("QUEUE"), "payments"))
-	app.Consume(ackafter.Consumer{Name: name, Source: source, Handler: consumer.JSON(book), Workers: 4})
+	app.Consume(ackafter.Consumer{Name: name, Source: source, Handler: consumer.JSON(book), Workers: workers})
 	return app.Run(ctx)
 }
 

@@ -109,6 +109,13 @@ func TestWorkerSaysWhatIsMissing(t *testing.T) {
 	require.Contains(t, w.logs.String(), "Config.URL is empty")
 }
 
+func TestWorkerRejectsInvalidWorkers(t *testing.T) {
+	t.Parallel()
+	w := start(t, "WORKERS=0")
+	require.Equal(t, 1, w.exitCode())
+	require.Contains(t, w.logs.String(), "WORKERS: must be a number of at least 1")
+}
+
 // testPayment has a fixed key, so that payments are booked in order.
 func testPayment(id, body string) amqp.Publishing {
 	return amqp.Publishing{MessageId: id, Headers: amqp.Table{"ackafter-key": "key"}, Body: []byte(body)}

@@ -21,7 +21,6 @@ type channel struct {
 	name, topic string
 	publisher   brokers.Publisher
 	source      consumer.Source
-	messageID   func(*consumer.Message) (string, error)
 }
 
 func (c config) topic(name string) string { return c.Schema + "-" + name }
@@ -42,10 +41,9 @@ func openChannel(cfg config, name string, useKafka bool) (channel, error) {
 		c.publisher, publisherErr = kafka.NewPublisher(kafka.PublisherConfig{Brokers: addresses})
 		c.source, sourceErr = kafka.New(kafka.Config{Brokers: addresses, Group: c.topic, Topics: []string{c.topic},
 			SessionTimeout: cfg.Failover, HeartbeatInterval: cfg.Failover / 10})
-		c.messageID = consumer.HeaderID(kafka.HeaderID)
 	case cfg.AMQPURL != "":
 		c.publisher, publisherErr = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{URL: cfg.AMQPURL})
-		c.source, sourceErr = rabbitmq.New(rabbitmq.Config{URL: cfg.AMQPURL, Queue: c.topic, Key: rabbitmq.EventKey})
+		c.source, sourceErr = rabbitmq.New(rabbitmq.Config{URL: cfg.AMQPURL, Queue: c.topic})
 	default:
 		broker := memory.New()
 		c.publisher = memory.NewPublisher(broker)

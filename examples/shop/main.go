@@ -116,7 +116,7 @@ func keepServing(ctx context.Context, out io.Writer, d *demo, admin net.Addr) er
 	fmt.Fprintf(out, `
 Order %[1]s cannot be shipped. Open its failed message, and change the country to "DE".
   web UI     http://%[2]s/trace?q=%[1]s
-  readiness  http://%[2]s/api/readyz and /workers/readyz
+  readiness  http://%[2]s/readyz for the workers, and /readyz/database for the API
   new order  curl -i %[3]s -H 'Idempotency-Key: k9' -d '{"id": "E-9", "cents": 1250, "country": "DE"}'
 Press Ctrl-C to stop.
 `, stuck.ID, admin, d.url("/orders"))

@@ -77,12 +77,12 @@ func TestAPIStaysReadyWithoutBroker(t *testing.T) {
 				return err == nil && response.Body.Close() == nil && response.StatusCode == want
 			}, time.Minute, 50*time.Millisecond, path)
 		}
-		awaitStatus("/workers/readyz", http.StatusOK)
+		awaitStatus("/readyz", http.StatusOK)
 		proxy.Refuse()
 		proxy.Cut()
 		require.NoError(t, d.place(ctx, newOrder(1)))
-		awaitStatus("/workers/readyz", http.StatusServiceUnavailable)
-		awaitStatus("/api/readyz", http.StatusOK)
+		awaitStatus("/readyz", http.StatusServiceUnavailable)
+		awaitStatus("/readyz/database", http.StatusOK)
 		proxy.Accept()
 		return d.await(ctx, 1)
 	}))

@@ -7,16 +7,12 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/idempotency"
-	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/outbox"
-	"github.com/ackafter/ackafter/retention"
-	"github.com/ackafter/ackafter/steps"
-	"github.com/ackafter/ackafter/ui"
 	"github.com/ackafter/ackafter/webhook"
 )
 
@@ -30,49 +26,41 @@ type config struct {
 
 // serve is the whole wiring. When ctx is canceled, it finishes the work in progress and returns.
 func serve(ctx context.Context, pool *pgxpool.Pool, cfg config, public, admin net.Listener) error {
-	const day = 24 * time.Hour
-	placed, paid, brokerErr := openChannels(cfg)
-	in, inboxErr := inbox.NewWithConfig(pool, inbox.Config{Schema: cfg.Schema, Timeline: true})
-	keys, keysErr := idempotency.New(pool, idempotency.Config{Schema: cfg.Schema, Timeline: true, Tenant: customer})
-	hooks, hooksErr := webhook.New(webhook.Config{Pool: pool, Schema: cfg.Schema, Timeline: true, Name: "provider",
-		Verifier: webhook.Standard(cfg.WebhookSecret), Operation: operationOfCharge, Lease: cfg.Failover})
-	cleaner, cleanerErr := retention.New(retention.Config{Pool: pool, Schema: cfg.Schema, Keep: 30 * day, KeepTimeline: 7 * day})
-	pages, pagesErr := ui.New(pool, ui.Config{Schema: cfg.Schema, Actor: func(*http.Request) string { return "operator" }})
-	calls, callsErr := steps.New(pool, steps.Config{Schema: cfg.Schema})
-	if err := errors.Join(brokerErr, inboxErr, keysErr, hooksErr, cleanerErr, pagesErr, callsErr); err != nil {
+	app, err := ackafter.Open(ctx, ackafter.Config{
+		Pool:         pool, // or DatabaseURL, and the app creates its own pools
+		Schema:       cfg.Schema,
+		Keep:         30 * 24 * time.Hour,
+		Timeline:     true,
+		Authenticate: staffMember,
+	})
+	if err != nil {
 		return err
 	}
-	defer calls.Close()
+	defer app.Close()
 
-	s := shop{calls: calls, providerURL: cfg.ProviderURL, placed: placed, paid: paid}
-	worker := func(name string, from channel, h consumer.Handler[pgx.Tx]) (*consumer.Runner[pgx.Tx], error) {
-		return consumer.New(consumer.Config[pgx.Tx]{Subscriber: name, Source: from.source, MessageID: from.messageID, Inbox: in, Handler: h, Horizon: 14 * day})
-	}
-	dispatcher := func(to channel) (*outbox.Dispatcher, error) {
-		return outbox.New(outbox.Config{Pool: pool, Schema: cfg.Schema, Timeline: true, Destination: to.name, Publisher: to.publisher})
-	}
-	payments, paymentsErr := worker("payments", placed, consumer.JSON(s.charge))
-	ledger, ledgerErr := worker("ledger", channel{source: hooks}, consumer.JSON(s.book))
-	shipping, shippingErr := worker("shipping", paid, consumer.JSON(s.ship))
-	sendPlaced, placedErr := dispatcher(placed)
-	sendPaid, paidErr := dispatcher(paid)
-	if err := errors.Join(paymentsErr, ledgerErr, shippingErr, placedErr, paidErr); err != nil {
+	placed, paid, brokerErr := openChannels(cfg)
+	keys, keysErr := app.Keys(idempotency.Config{Tenant: customer})
+	hooks, hooksErr := app.Webhook(webhook.Config{
+		Name:      "provider",
+		Verifier:  webhook.Standard(cfg.WebhookSecret),
+		Operation: operationOfCharge,
+		Lease:     cfg.Failover,
+	})
+	if err := errors.Join(brokerErr, keysErr, hooksErr); err != nil {
 		return err
 	}
+
+	s := shop{calls: app.Steps(), providerURL: cfg.ProviderURL, placed: placed, paid: paid}
+	app.Consume(ackafter.Consumer{Name: "payments", Source: placed.source, Handler: consumer.JSON(s.charge)})
+	app.Consume(ackafter.Consumer{Name: "ledger", Source: hooks, Handler: consumer.JSON(s.book), Unordered: true})
+	app.Consume(ackafter.Consumer{Name: "shipping", Source: paid.source, Handler: consumer.JSON(s.ship)})
+	app.Publish(placed.publisher, func(c *outbox.Config) { c.Destination = placed.name })
+	app.Publish(paid.publisher, func(c *outbox.Config) { c.Destination = paid.name })
 
 	api := http.NewServeMux()
-	ops := http.NewServeMux()
 	api.Handle("POST /orders", keys.Handle("place-order", s.placeOrder))
 	api.Handle("POST /webhooks/provider", hooks)
-	ops.Handle("/", pages) // yours: behind authentication
-	ops.Handle("/workers/", consumer.HealthHandler(payments, ledger, shipping, sendPlaced, sendPaid))
-	ops.HandleFunc("/api/readyz", func(w http.ResponseWriter, r *http.Request) { // orders are accepted without a broker
-		ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
-		defer cancel()
-		if err := keys.Check(ctx); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		}
-	})
-	return consumer.RunAll(ctx, payments, ledger, shipping, sendPlaced, sendPaid, cleaner,
-		consumer.HTTPServer{Listener: public, Handler: api}, consumer.HTTPServer{Listener: admin, Handler: ops})
+	app.Add(consumer.HTTPServer{Listener: public, Handler: api})
+	app.Add(consumer.HTTPServer{Listener: admin, Handler: app.Admin()}) // or Config.AdminAddr
+	return app.Run(ctx)
 }

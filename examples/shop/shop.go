@@ -98,6 +98,10 @@ func emit(ctx context.Context, tx pgx.Tx, to channel, o order) error {
 // customer stands in for authentication.
 func customer(*http.Request) string { return "demo" }
 
+// staffMember stands in for the authentication of the web UI. It admits everyone, which is safe only
+// because the demo listens on the loopback interface.
+func staffMember(*http.Request) (name string, ok bool) { return "operator", true }
+
 // operationOfCharge makes the provider's webhook part of the order's operation.
 func operationOfCharge(m *consumer.Message) string {
 	var c charge
