@@ -50,6 +50,32 @@ func ExampleDecodeJSON_changeEvent() {
 	// Output: d &{A-1 500} <nil> <nil>
 }
 
+func ExampleMux_typeInAHeader() {
+	book := printOrder
+	refund := func(_ context.Context, _ *Tx, o Order) error {
+		fmt.Println("refunded", o)
+		return nil
+	}
+
+	handler := consumer.Mux[*Tx]{
+		Type: func(m *consumer.Message) string { return m.Headers.Get("event-type") },
+		Handlers: map[string]consumer.Handler[*Tx]{
+			"order.placed":   consumer.JSON(book),
+			"order.canceled": consumer.JSON(refund),
+		},
+		Unknown: consumer.FailUnknown,
+	}
+
+	m := &consumer.Message{
+		Headers: consumer.Headers{{Key: "event-type", Value: []byte("order.canceled")}},
+		Body:    []byte(`{"number": "A-1", "cents": 500}`),
+	}
+	fmt.Println(handler.Handle(context.Background(), nil, m))
+	// Output:
+	// refunded {A-1 500}
+	// <nil>
+}
+
 func ExampleHandlerFunc_tombstone() {
 	orders := consumer.JSON(printOrder)
 	deleteOrder := func(_ context.Context, _ *Tx, number string) error {

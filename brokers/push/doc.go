@@ -13,5 +13,5 @@
 //   - Messages are copied, except for Raw, so the caller may reuse their memory.
 //   - Context values do not reach the handler. Trace context travels in headers.
 //
-// docs/embedding.md has recipes for kafka-go, amqp091-go, sarama, franz-go and Watermill.
+// docs/embedding.md has recipes for kafka-go, confluent-kafka-go, amqp091-go, sarama, franz-go and Watermill.
 package push

@@ -38,6 +38,14 @@ func files(t *testing.T, suffix string) map[string]string {
 	return found
 }
 
+// page returns the text of a file, given its path in the repository.
+func page(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, path))
+	require.NoError(t, err)
+	return string(text)
+}
+
 func TestDocumentedTestsExist(t *testing.T) {
 	t.Parallel()
 	exist := map[string]bool{}

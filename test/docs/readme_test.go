@@ -3,6 +3,7 @@
 package docs
 
 import (
+	"cmp"
 	"crypto/rand"
 	"os"
 	"path/filepath"
@@ -21,6 +22,16 @@ import (
 // The third payment comes from the program of the outbox's page.
 func TestREADMEProgramAppliesPaymentsOnce(t *testing.T) {
 	t.Parallel()
+	requireWorkerAppliesPaymentsOnce(t, "README.md")
+}
+
+func TestProgramWithoutTheAppAppliesPaymentsOnce(t *testing.T) {
+	t.Parallel()
+	requireWorkerAppliesPaymentsOnce(t, "docs/packages.md")
+}
+
+// requireWorkerAppliesPaymentsOnce runs the first program of workerPage.
+func requireWorkerAppliesPaymentsOnce(t *testing.T, workerPage string) {
 	database := exampletest.Database(t, pgtest.URL(t))
 	db := pgtest.DB{Pool: pgtest.Pool(t, database)}
 	defer db.Close()
@@ -32,18 +43,20 @@ func TestREADMEProgramAppliesPaymentsOnce(t *testing.T) {
 		require.NoError(t, ch.Publish("", queue, false, false, amqp.Publishing{MessageId: id, Body: []byte(`{"account": 7, "cents": 250}`)}))
 	}
 
+	// tools/check-install names a module outside the checkout, which has installed the library.
+	module := cmp.Or(os.Getenv("ACKAFTER_README_MODULE"), root)
 	start := func(page string) *script {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		require.NoError(t, err)
 		program := regexp.MustCompile("(?s)```go\n(.*?)```").FindStringSubmatch(string(text))[1]
 		file := filepath.Join(t.TempDir(), "main.go")
 		require.NoError(t, os.WriteFile(file, []byte(strings.Replace(program, "payments", queue, 1)), 0o600))
-		return shell{t, root}.run(`go run "$FILE"`, "FILE="+file, "DATABASE_URL="+database, "AMQP_URL="+amqpURL)
+		return shell{t, module}.run(`go run "$FILE"`, "FILE="+file, "DATABASE_URL="+database, "AMQP_URL="+amqpURL)
 	}
 	done := func() bool {
 		return booked(t, database) && db.Int(t, "select count(*) from ackafter.processed_messages") == 3
 	}
-	worker := start("README.md")
+	worker := start(workerPage)
 	start("docs/outbox.md").interruptOnce(done)
 	worker.interruptOnce(done)
 

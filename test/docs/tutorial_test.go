@@ -63,13 +63,11 @@ func finalTutorialProgram(t *testing.T) string {
 	require.NoError(t, err)
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	require.Len(t, blocks, 3)
-	program, source, runAll := blocks[0][1], blocks[1][1], blocks[2][1]
-	horizon := regexp.MustCompile("`(Horizon: .*?)`").FindStringSubmatch(string(page))[1]
+	program, source, publisher := blocks[0][1], blocks[1][1], blocks[2][1]
 	for old, replacement := range map[string]string{
-		`brokers/memory"`:                      `brokers/rabbitmq"; "time"; "github.com/ackafter/ackafter/retention"`,
-		`(?s)source := memory.New.*?\n\t\)\n`:  source,
-		`Inbox: in,`:                           "Inbox: in, " + horizon + ",",
-		`(?s)if err := runner.Run\(.*?\n\t}\n`: runAll,
+		`brokers/memory"`:                     `brokers/rabbitmq"`,
+		`(?s)source := memory.New.*?\n\t\)\n`: source,
+		`if err := app.Run`:                   publisher + "if err := app.Run",
 	} {
 		require.Regexp(t, old, program)
 		program = regexp.MustCompile(old).ReplaceAllLiteralString(program, replacement)
