@@ -134,6 +134,7 @@ func withPoolSize(t *testing.T, databaseURL string, size int) string {
 	return u.String()
 }
 
+// Guarantee: C10.
 func TestSlowConsumersDoNotStarveAnother(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{0, 5} {

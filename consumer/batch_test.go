@@ -116,6 +116,7 @@ func TestBatchFailsAsSingleMessagesDo(t *testing.T) {
 	}
 }
 
+// Guarantee: I5.
 func TestBatchKeepsTheOrderOfKeys(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *fixture) {
 		f.cfg.Workers = 3

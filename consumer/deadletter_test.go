@@ -155,6 +155,8 @@ func TestDeadLetter(t *testing.T) {
 }
 
 // While publishing fails, the runner pauses without acknowledging or counting attempts.
+//
+// Guarantee: I4.
 func TestDeadLetterOutage(t *testing.T) {
 	onDead(t, func(t *testing.T, f *fixture, in *asideInbox, l *fakeDeadLetter) {
 		made := f.failing(100, func() error { return consumer.Permanent(io.EOF) })

@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
+// Guarantee: I2.
 func TestOneEffectPerMessage(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *fixture) {
 		f.onStreams(4)

@@ -151,6 +151,7 @@ func TestRateLimitCoversDelayedRetries(t *testing.T) {
 	})
 }
 
+// Guarantee: C3.
 func TestDelayedRetriesRunConcurrently(t *testing.T) {
 	onAside(t, func(t *testing.T, f *fixture, in *asideInbox) {
 		f.cfg.Workers, f.cfg.MaxTransactions = 8, 5

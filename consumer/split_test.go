@@ -37,6 +37,7 @@ func TestSplitContract(t *testing.T) {
 	})
 }
 
+// Guarantee: C9.
 func TestSplitContinuesUpToItsBound(t *testing.T) {
 	for name, c := range map[string]struct{ bound, size int }{"messages": {10_000, 1}, "bytes": {16, 1 << 20}} {
 		t.Run(name, func(t *testing.T) {

@@ -245,6 +245,8 @@ func (in losingInbox) Process(ctx context.Context, subscriber string, ms []*mess
 
 // If a message always kills its connection, the sixth time in a row is a failed attempt.
 // The other messages of its batch are not affected.
+//
+// Guarantee: I7.
 func TestOutageCausedByOneMessageIsLimited(t *testing.T) {
 	t.Parallel()
 	for _, maxBatch := range []int{1, 4} {

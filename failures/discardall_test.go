@@ -41,6 +41,7 @@ func TestDiscardAllAndRestoreAllKeepMessagesWhole(t *testing.T) {
 	b.requireDue(0)
 }
 
+// Guarantee: D3.
 func TestRestoreAllAfterRecordsHaveExpired(t *testing.T) {
 	b := newFixture(t, failures.Config{LockTimeout: time.Minute})
 	b.setAside(subscriber, failure("expired", -1), failure("redelivered", -1), failure("concurrent", -1))

@@ -63,6 +63,7 @@ func TestWriteError(t *testing.T) {
 	requireResponse(t, "403 urn:ackafter:problem:unauthenticated", post(h, "User", ""))
 }
 
+// Guarantee: R3.
 func TestCommitWithAClientError(t *testing.T) {
 	s := newShop(t)
 	respond := func(status int, sql string) *httptest.ResponseRecorder {

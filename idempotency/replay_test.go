@@ -20,6 +20,7 @@ import (
 	"github.com/ackafter/ackafter/idempotency"
 )
 
+// Guarantee: R2.
 func TestReplayEqualsTheFirstResponseWithoutCredentials(t *testing.T) {
 	s := newShop(t)
 	secrets := []string{"Set-Cookie", "Authorization", "X-Auth-Token", "X-Api-Key", "X-Pin"}

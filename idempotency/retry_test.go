@@ -40,6 +40,7 @@ func overNetwork(t *testing.T, h http.Handler) (*faultproxy.Proxy, func(key stri
 	}
 }
 
+// Guarantee: R1.
 func TestTheAnswerIsLostAfterTheCommit(t *testing.T) {
 	s := newShop(t)
 	proxy, send := overNetwork(t, s.handle(config{}, s.pay))
@@ -56,6 +57,7 @@ func TestTheAnswerIsLostAfterTheCommit(t *testing.T) {
 	s.requireRows(1, "completed")
 }
 
+// Guarantee: R1.
 func TestTwoIdenticalRequestsRace(t *testing.T) {
 	t.Parallel()
 	for _, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.Serializable} {
@@ -77,6 +79,7 @@ func TestTwoIdenticalRequestsRace(t *testing.T) {
 	}
 }
 
+// Guarantee: R1.
 func TestTheSameKeyWithAnotherPayload(t *testing.T) {
 	s := newShop(t)
 	h := s.handle(config{}, s.pay)

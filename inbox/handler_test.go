@@ -38,6 +38,7 @@ func sql(statements ...string) func(ctx context.Context, tx pgx.Tx) error {
 	}
 }
 
+// Guarantee: I3.
 func TestTransactionEndedBySQLIsNoticed(t *testing.T) {
 	for name, statements := range map[string][]string{
 		"rollback":           {"rollback"},

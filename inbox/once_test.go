@@ -64,6 +64,7 @@ func TestOnceSharesRecordsWithTheRunner(t *testing.T) {
 	require.Equal(t, 1, b.Int(t, "select count(*) from %s.failed_messages where reason = 'mismatch'"))
 }
 
+// Guarantee: C1.
 func TestOnceAdmitsOneOfConcurrentCopies(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	var wg sync.WaitGroup

@@ -259,6 +259,8 @@ func TestRetriesWaitWhileSequenceIsBehind(t *testing.T) {
 
 // Ten runners share ten streams that keep changing owners, like Kafka partitions. A fifth of the attempts
 // fail. Each message must take effect once, in key order.
+//
+// Guarantee: I5.
 func TestKeepOrderOfTenRunners(t *testing.T) {
 	for _, maxBatch := range []int{1, 16} {
 		t.Run(fmt.Sprintf("MaxBatch=%d", maxBatch), func(t *testing.T) { testKeepOrderOfTenRunners(t, maxBatch) })

@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
+// Guarantee: I2.
 func TestOneEffectPerMessage(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	for _, want := range []consumer.Verdict{consumer.Processed, consumer.Duplicate, consumer.Duplicate} {

@@ -33,6 +33,7 @@ func TestQueueOneCountsRowsOfAnyStatement(t *testing.T) {
 	require.Equal(t, len(forms), b.Processed(t))
 }
 
+// Guarantee: C7.
 func TestQueueOneFailsOnlyItsMessage(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.MustExec(t, namedAccounts)

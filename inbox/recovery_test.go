@@ -94,6 +94,7 @@ func (b *recoveryFixture) requireInOrder(n int) {
 // overhead allows for connecting, preparing, polling and the first retries, which have a lease.
 const overhead = 300
 
+// Guarantee: C5.
 func TestRecoveryRoundTrips(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -212,6 +213,7 @@ func TestRecoveryHoldsNewMessagesBriefly(t *testing.T) {
 	b.requireInOrder(51)
 }
 
+// Guarantee: C4.
 func TestRecoveryRetryNeverOverlapsItsKey(t *testing.T) {
 	t.Parallel()
 	variants := map[string]func(t *testing.T, b *recoveryFixture){

@@ -66,6 +66,7 @@ func (d dueRetries) awaitLeft(n int) {
 	require.Eventually(d.t, func() bool { return d.Int(d.t, `select count(*) from %s.failed_messages`) == n }, 25*time.Second, 30*time.Millisecond)
 }
 
+// Guarantee: C3.
 func TestDueRetriesKeepKeyOrderBesideASlowOne(t *testing.T) {
 	t.Parallel()
 	for _, processes := range []int{1, 2} {

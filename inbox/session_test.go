@@ -148,6 +148,7 @@ func TestSessionSurvivesALostConnection(t *testing.T) {
 	b.requireEffects(2)
 }
 
+// Guarantee: I1.
 func TestShutdownDoesNotCancelCommit(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	ctx, cancel := context.WithCancel(b.ctx)

@@ -16,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/runtest"
 )
 
+// Guarantee: C7.
 func TestStaleVersionsAreSkippedAndCounted(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.MustExec(t, "create table %s.applied (n serial, version int)")

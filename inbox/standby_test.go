@@ -18,6 +18,8 @@ import (
 
 // An unreplicated record is visible but would not survive a failover, so a duplicate must wait for the
 // standby.
+//
+// Guarantee: I1.
 func TestDuplicateWaitsForTheSynchronousStandby(t *testing.T) {
 	pgtest.URL(t) // skips with -short
 	t.Parallel()

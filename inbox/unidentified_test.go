@@ -127,6 +127,7 @@ func TestUnidentifiedKeepsItsPlaceBeforeItsCopy(t *testing.T) {
 	require.Equal(t, []string{"open", "open", "pay", "close"}, []string{<-runs, <-runs, <-runs, <-runs})
 }
 
+// Guarantee: C6.
 func TestReplayOfMessageRetriedWithoutID(t *testing.T) {
 	t.Parallel()
 	for _, maxBatch := range []int{1, 10} {

@@ -65,6 +65,7 @@ func outcomes(t *testing.T, db *pgtest.DB, query string) (all []string) {
 	return all
 }
 
+// Guarantee: D4.
 func TestHeaderIsOptInAndEventIDsDoNotChange(t *testing.T) {
 	t.Parallel()
 	off, on, ms := pgtest.New(t), pgtest.New(t), runtest.Messages(50)
@@ -128,6 +129,7 @@ func TestMalformedHeaderIsReplaced(t *testing.T) {
 	}
 }
 
+// Guarantee: D4.
 func TestRequestStartsAnOperation(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)
@@ -164,6 +166,7 @@ func TestRequestStartsAnOperation(t *testing.T) {
 	require.Empty(t, outcomes(t, db, upstream), "the client's header is ignored")
 }
 
+// Guarantee: D4.
 func TestWebhookHeaderIsNotTrusted(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)
@@ -180,6 +183,7 @@ func TestWebhookHeaderIsNotTrusted(t *testing.T) {
 	require.Equal(t, []string{"webhook received", "webhook pending"}, outcomes(t, db, upstream))
 }
 
+// Guarantee: D5.
 func TestTimelineCommitsWithTheEffectAndExpires(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)

@@ -16,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
+// Guarantee: E1.
 func TestRolledBackHandlerPublishesNothing(t *testing.T) {
 	s := newFixture(t)
 	s.handle(func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
@@ -30,6 +31,7 @@ func TestRolledBackHandlerPublishesNothing(t *testing.T) {
 	require.ElementsMatch(t, []string{"a", "b", "c"}, ids(s.published()))
 }
 
+// Guarantee: E2.
 func TestReplayWritesTheSameIDs(t *testing.T) {
 	s := newFixture(t)
 	s.dispatch(outbox.Config{})

@@ -64,6 +64,7 @@ func failFirstAttempt(m *consumer.Message) error {
 	return nil
 }
 
+// Guarantee: E4.
 func TestSlowCallIsLeasedAndDelaysNoOtherTarget(t *testing.T) {
 	s := newFixture(t)
 	s.failWith(failFirstAttempt)

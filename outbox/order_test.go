@@ -24,6 +24,7 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
+// Guarantee: E1.
 func TestLateCommitIsNotSkipped(t *testing.T) {
 	s := newFixture(t)
 	s.dispatch(outbox.Config{})
@@ -39,6 +40,7 @@ func TestLateCommitIsNotSkipped(t *testing.T) {
 	require.Equal(t, []string{"4", "6"}, ids(s.published()))
 }
 
+// Guarantee: E3.
 func TestOrderFollowsRowLocks(t *testing.T) {
 	s := newFixture(t)
 	s.MustExec(t, "create table %s.account as select 0 as balance")
@@ -56,6 +58,7 @@ func TestOrderFollowsRowLocks(t *testing.T) {
 	require.Equal(t, []string{"first change", "second change"}, ids(s.published()))
 }
 
+// Guarantee: E3.
 func TestTwoDispatchersKeepKeyOrder(t *testing.T) {
 	s := newFixture(t)
 	s.write(lane("t", numbers(400)...)...)

@@ -105,6 +105,7 @@ func dispatchAndDie(schema string) error {
 	return d.Run(ctx)
 }
 
+// Guarantee: E2.
 func TestCrashBeforeDeleteResendsTheSameID(t *testing.T) {
 	r := newRabbit(t)
 	r.declare(nil)

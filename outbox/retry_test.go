@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
+// Guarantee: E4.
 func TestFailingEventBlocksOnlyItsKey(t *testing.T) {
 	s := newFixture(t)
 	s.failWith(func(m *consumer.Message) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
+// Guarantee: E5.
 func TestScheduledEventsWaitOutsideTheOutbox(t *testing.T) {
 	s := newFixture(t)
 	events := lane("t", "2", "1", "0")

@@ -78,6 +78,7 @@ func startWorker(t *testing.T, db *pgtest.DB, horizon time.Duration) (string, er
 	return log.String(), err
 }
 
+// Guarantee: D1.
 func TestHorizonConflictsWithKeep(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)

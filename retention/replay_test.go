@@ -47,6 +47,7 @@ func replayAfter(t *testing.T, db *pgtest.DB, incident func()) (late int) {
 	return db.Int(t, `select count(*) from %s.failed_messages where reason = 'late'`)
 }
 
+// Guarantee: D1.
 func TestReplayAfterEarlyCleaningHasNoEffect(t *testing.T) {
 	t.Parallel()
 	setUp := func(t *testing.T) *pgtest.DB {

@@ -64,6 +64,7 @@ func TestClockSkewSkipsPass(t *testing.T) {
 	}
 }
 
+// Guarantee: D2.
 func TestRecordsWrittenWhileTheClockWasBehindAreKept(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)
@@ -85,6 +86,7 @@ func TestRecordsWrittenWhileTheClockWasBehindAreKept(t *testing.T) {
 	require.Equal(t, map[string]int{inboxTable: 1}, rows(t, corrected.Clean), "the margin ends after one period")
 }
 
+// Guarantee: D2.
 func TestClockJumpDuringPassDeletesNothingEarly(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)

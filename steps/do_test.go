@@ -77,6 +77,7 @@ func TestDo(t *testing.T) {
 	})
 }
 
+// Guarantee: S1.
 func TestRetryAfter25Hours(t *testing.T) {
 	run := orders(t)
 	late := func(name string, test func(*order)) {
@@ -146,6 +147,7 @@ func TestProviderWithoutKeys(t *testing.T) {
 	})
 }
 
+// Guarantee: S1.
 func TestTheKeyNeverChanges(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)
@@ -180,6 +182,7 @@ func TestInvalidUseMakesNoCall(t *testing.T) {
 	require.ErrorContains(t, err, "Config.SettleTime")
 }
 
+// Guarantee: S1.
 func TestLookupPrecedesEveryRepeatedCall(t *testing.T) {
 	run := orders(t)
 	run("a result that is found is used", func(o *order) {

@@ -70,6 +70,7 @@ func (o *order) clean() {
 	o.NoError(err)
 }
 
+// Guarantee: S4.
 func TestChangedRequest(t *testing.T) {
 	run := orders(t)
 	run("is a mismatch without Input", func(o *order) {
@@ -89,6 +90,7 @@ func TestChangedRequest(t *testing.T) {
 	})
 }
 
+// Guarantee: S5.
 func TestUndoOrphans(t *testing.T) {
 	run := orders(t)
 	run("refunds once if every request has rolled back", func(o *order) {

@@ -88,6 +88,7 @@ func (sdk retryingSDK) send(ctx context.Context, url, key string) error {
 	return keyclient.Check(response)
 }
 
+// Guarantee: S2.
 func TestOutcomeCoversAllTries(t *testing.T) {
 	run := orders(t)
 	server := newProviderServer(t)

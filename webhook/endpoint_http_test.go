@@ -21,6 +21,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
+// Guarantee: R5.
 func TestValidNewIDIsStoredWhole(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, pgtest.New(t), Config{Key: func(m *consumer.Message) []byte { return m.Body[:2] }})
@@ -74,6 +75,7 @@ func TestKnownIDWithOtherBodyIsSetAsideAsMismatch(t *testing.T) {
 	require.Equal(t, 1, s.db.Int(t, `select count(*) from %s.failed_messages where reason = 'mismatch' and body = 'other'`))
 }
 
+// Guarantee: R5.
 func TestBadSignatureOrTimeGets401(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
@@ -157,6 +159,7 @@ func TestBodyThatNeverEnds(t *testing.T) {
 	require.Eventually(t, func() bool { return s.buffered.Load() == 0 }, waitTimeout, tick)
 }
 
+// Guarantee: R5.
 func TestDatabaseOutageGets503(t *testing.T) {
 	t.Parallel()
 	proxy, pool := proxied(t)

@@ -53,6 +53,7 @@ func awaitCommit(topic *kafkatest.Topic, offset int64) {
 	kafkatest.Eventually(topic.T, "the offset is committed", func() bool { return topic.Committed(0) == offset })
 }
 
+// Guarantee: I6.
 func TestContract(t *testing.T) {
 	brokers := kafkatest.Brokers(t)
 	brokertest.Run(t, func(t *testing.T) brokertest.Harness {
@@ -64,6 +65,7 @@ func TestContract(t *testing.T) {
 	})
 }
 
+// Guarantee: B1.
 func TestMatchesDefaultAdapter(t *testing.T) {
 	t.Parallel()
 	topic := kafkatest.New(t, kafkatest.Brokers(t), 2)
@@ -141,6 +143,7 @@ func TestStaticMemberRestartsWithoutRebalance(t *testing.T) {
 	require.ErrorContains(t, restarts.Failed(), "its own kgo.InstanceID")
 }
 
+// Guarantee: B1.
 func TestFullPartitionBlocksNoOther(t *testing.T) {
 	t.Parallel()
 	const backlog = 8 // of 1 MiB each, which is more than the buffer holds

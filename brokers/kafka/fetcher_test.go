@@ -26,6 +26,7 @@ func TestOversizedBatchesInSeveralPartitions(t *testing.T) {
 	}
 }
 
+// Guarantee: B1.
 func TestStalledPartitionBlocksNoOther(t *testing.T) {
 	t.Parallel()
 	topic := kafkatest.New(t, kafkatest.Brokers(t), 2)

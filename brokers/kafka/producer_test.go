@@ -73,6 +73,8 @@ func TestProducerStoresResentBatchOnce(t *testing.T) {
 }
 
 // A batch that was given up can neither follow a newer one nor make it look like a duplicate.
+//
+// Guarantee: E3.
 func TestProducerFencesAbandonedBatch(t *testing.T) {
 	t.Parallel()
 	for late, want := range map[bool][]string{true: {"first", "newer", "last"}, false: {"first", "intercept", "newer", "last"}} {

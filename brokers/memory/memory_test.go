@@ -14,6 +14,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// Guarantee: I6.
 func TestContract(t *testing.T) {
 	for _, streams := range []int{1, 4} {
 		t.Run(fmt.Sprintf("%d streams", streams), func(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 // The client does not stop this goroutine when Receive returns.
 var clientGoroutines = []string{"cloud.google.com/go/pubsub/v2.(*messageIterator).streamKeepAliveHandler"}
 
+// Guarantee: I6.
 func TestContract(t *testing.T) {
 	_, official := server(t) // starts the emulator before the check for leaked goroutines
 	t.Run("unordered", func(t *testing.T) {
@@ -141,6 +142,7 @@ func openSource(t *testing.T, address, subscription string) consumer.Source {
 
 func TestWorkerProcess(t *testing.T) { leasetest.Worker(t, openSource) }
 
+// Guarantee: B5.
 func TestOneEffectAfterFaults(t *testing.T) {
 	t.Parallel()
 	leasetest.Run(t, openSource, func(t *testing.T) leasetest.Broker {

@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
+// Guarantee: B6.
 func TestUnsendableMessagesFailPermanently(t *testing.T) {
 	t.Parallel()
 	address, _ := server(t)

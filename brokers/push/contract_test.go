@@ -10,6 +10,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
+// Guarantee: I6.
 func TestContract(t *testing.T) {
 	brokertest.Run(t, func(*testing.T) brokertest.Harness {
 		b := memory.New()

@@ -86,6 +86,7 @@ func TestLoopErrorEndsTheRun(t *testing.T) {
 	require.ErrorIs(t, err, lost)
 }
 
+// Guarantee: C1.
 func TestShutdownSettlesOnlyCommittedMessages(t *testing.T) {
 	var result error
 	f := newFixture(t, push.Config{Loop: func(ctx context.Context, src *push.Source) error {
@@ -154,6 +155,7 @@ func TestTimeoutNamesPausedTopics(t *testing.T) {
 	require.ErrorContains(t, f.src.Deliver(ctx, &consumer.Message{ID: "b", Topic: "refunds"}), `["refunds"] are paused`)
 }
 
+// Guarantee: C2.
 func TestDeliverRejectsAMessageWithoutAnID(t *testing.T) {
 	f := newFixture(t, push.Config{})
 	f.cfg.MessageID = func(m *consumer.Message) (string, error) { return string(m.Body[1:]), nil }

@@ -12,6 +12,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
+// Guarantee: I6.
 func TestContract(t *testing.T) {
 	for _, kind := range []string{amqp.QueueTypeClassic, amqp.QueueTypeQuorum} {
 		t.Run(kind, func(t *testing.T) {

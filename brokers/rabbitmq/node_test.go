@@ -32,6 +32,7 @@ func startAll(t *testing.T, c rabbitmq.Config) (w *worker, roundTrip func(body s
 	}
 }
 
+// Guarantee: B2.
 func TestFailoverBetweenNodes(t *testing.T) {
 	t.Parallel()
 	broker := brokerURL(t)

@@ -48,6 +48,7 @@ func TestPublisherContract(t *testing.T) {
 	})
 }
 
+// Guarantee: B2.
 func TestPublisherKeepsOrderAcrossRoutingKeys(t *testing.T) {
 	t.Parallel()
 	url := brokerURL(t)
@@ -126,6 +127,7 @@ func TestPublisherSetsProperties(t *testing.T) {
 	}
 }
 
+// Guarantee: E4.
 func TestFullQueueIsBackPressure(t *testing.T) {
 	t.Parallel()
 	url, key := brokerURL(t), []byte("key")

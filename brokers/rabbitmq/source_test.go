@@ -176,6 +176,7 @@ func TestForeignMessage(t *testing.T) {
 	d.ack(t)
 }
 
+// Guarantee: I8.
 func TestPrefetchBound(t *testing.T) {
 	t.Parallel()
 	const backlog, prefetch = 10_000, 100

@@ -101,6 +101,8 @@ func (c *client) awaitWaiting(n int) {
 }
 
 // Each cut stands for one consumer_timeout. A day has 48 of them by default.
+//
+// Guarantee: B3.
 func TestWaitingDoesNotUseUpTheDeliveryLimit(t *testing.T) {
 	t.Parallel()
 	const sent = 30

@@ -22,6 +22,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
+// Guarantee: I6.
 func TestContract(t *testing.T) {
 	address(t) // starts the emulator before the check for leaked goroutines
 	for kind, suffix := range kinds {
@@ -102,6 +103,7 @@ func openSource(t *testing.T, address, queue string) consumer.Source {
 
 func TestWorkerProcess(t *testing.T) { leasetest.Worker(t, openSource) }
 
+// Guarantee: B5.
 func TestOneEffectAfterFaults(t *testing.T) {
 	t.Parallel()
 	for kind, suffix := range kinds {

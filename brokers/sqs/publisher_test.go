@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
+// Guarantee: B6.
 func TestUnsendableMessagesFailPermanently(t *testing.T) {
 	t.Parallel()
 	q := newQueue(t, ".fifo")

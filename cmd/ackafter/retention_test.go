@@ -11,6 +11,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
+// Guarantee: D2.
 func TestAmbiguousDurationDeletesNothing(t *testing.T) {
 	s := newShell(t, pgtest.New)
 	s.MustExec(t, `insert into %s.processed_messages values ('billing', 'live', now() - interval '3 days')`)

@@ -78,6 +78,7 @@ func TestStepsShowFindsTheStepsOfAMessageOrRequest(t *testing.T) {
 	s.requireOutput(0, "steps show E-2", "charge")
 }
 
+// Guarantee: S5.
 func TestUndoOrphans(t *testing.T) {
 	s := newShell(t, pgtest.New)
 	s.AddPending("pay-1")

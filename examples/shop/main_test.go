@@ -88,6 +88,7 @@ func TestAPIStaysReadyWithoutBroker(t *testing.T) {
 	}))
 }
 
+// Guarantee: D5.
 func TestShopSurvivesTwentyKills(t *testing.T) {
 	t.Parallel()
 	const kills, perRound = 20, 6

@@ -26,6 +26,7 @@ func TestDocumentedDiff(t *testing.T) {
 	exampletest.RequireDiffSides(t, "../../docs/frameworks.md", "echo", "before_test.go", "example_test.go")
 }
 
+// Guarantee: R4.
 func TestMiddleware(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)

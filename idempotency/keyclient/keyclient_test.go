@@ -105,6 +105,7 @@ func TestTransportKeepsKeyAndBody(t *testing.T) {
 	}
 }
 
+// Guarantee: S3.
 func TestTransportInAStep(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)

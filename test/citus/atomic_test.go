@@ -106,6 +106,7 @@ func TestFailedCommitOfDelayedRetry(t *testing.T) {
 	})
 }
 
+// Guarantee: D7.
 func TestUnsafeLayoutsAreRejected(t *testing.T) {
 	f, ctx := newFixture(t, false), t.Context()
 	apply := func() { require.NoError(t, migrations.Apply(ctx, f.Pool, migrations.Config{Schema: f.Schema})) }

@@ -30,6 +30,7 @@ const (
 	perRound         = 40 // messages per crash, and a quarter as many calls of Once and requests each
 )
 
+// Guarantee: D7.
 func TestCrashes(t *testing.T) {
 	inBothLayouts(t, func(t *testing.T, f fixture) { require.Equal(t, balanced, crashUnderLoad(t, f, 0, 1, 2)) })
 }

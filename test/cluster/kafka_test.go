@@ -32,6 +32,7 @@ const (
 	unreplicatedTopic = "shop.unreplicated"
 )
 
+// Guarantee: B4.
 func TestKafka(t *testing.T) {
 	ctx, command := t.Context(), filepath.Join(t.TempDir(), "ackafter")
 	output, err := exec.CommandContext(ctx, "go", "build", "-o", command, "../../cmd/ackafter").CombinedOutput()

@@ -23,6 +23,7 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
+// Guarantee: B4.
 func TestRabbitMQ(t *testing.T) {
 	c, err := servers.StartRabbitMQCluster(t.Context(), t.TempDir())
 	servers.Require(t, err)

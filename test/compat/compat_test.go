@@ -18,6 +18,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
+// Guarantee: D8.
 func TestTheFirstReleaseRunsBesideThisOne(t *testing.T) {
 	t.Parallel()
 	db := pgtest.WithoutFeatures(t)

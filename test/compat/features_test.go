@@ -13,6 +13,8 @@ import (
 
 // One release leaves finished and unfinished work in every feature table, and another resumes it.
 // The expected transcript is what commit 223855f prints when it resumes its own work.
+//
+// Guarantee: D8.
 func TestReleasesResumeEachOthersWorkInEveryFeature(t *testing.T) {
 	t.Parallel()
 	pgtest.URL(t) // skips before anything is built

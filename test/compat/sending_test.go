@@ -65,6 +65,7 @@ func (s *receivers) count() int {
 	return len(s.accepted)
 }
 
+// Guarantee: E6.
 func TestKilledDispatchersSendEveryWebhookInOrder(t *testing.T) {
 	t.Parallel()
 	pgtest.URL(t)

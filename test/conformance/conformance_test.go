@@ -39,6 +39,7 @@ var scenarios = []struct {
 	{name: "nil config values", run: nilConfigValues},
 }
 
+// Guarantee: D6.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	for _, s := range subjects {
@@ -249,6 +250,7 @@ func nilConfigValues(t *testing.T, f *fixture, s subject) {
 	})
 }
 
+// Guarantee: D6.
 func TestAllPackagesShareOneDefaultPool(t *testing.T) {
 	t.Parallel()
 	// The work of migrations drops a column that steps is using.

@@ -55,16 +55,38 @@ func TestDocumentedTestsExist(t *testing.T) {
 			exist[m[1]] = true
 		}
 	}
-	named := 0
 	for path, text := range files(t, ".md") {
 		for _, name := range regexp.MustCompile(`\bTest[A-Z0-9]\w*`).FindAllString(text, -1) {
-			named++
 			if !exist[name] && !strings.HasSuffix(path, "CHANGELOG.md") {
 				t.Errorf("%s names %s, which does not exist", path, name)
 			}
 		}
 	}
-	require.Greater(t, named, 50)
+}
+
+// The manual describes the current product. History belongs in the upgrade guide and the changelog.
+func TestGuidesHaveNoHistory(t *testing.T) {
+	t.Parallel()
+	history := map[string]*regexp.Regexp{
+		"a commit":           regexp.MustCompile(`[\s(\x60](?:[0-9a-f]{7}|[0-9a-f]{40})[\s).,:;\x60]`),
+		"an earlier release": regexp.MustCompile(`(?i)\b(?:earlier|older|previous|first)\s+releases?\b|\b0\.[1-9]\.0\b`),
+		"a feature's number": regexp.MustCompile(`(?i)\b(?:feature|migration)s?\s+\x60?0\d\d`),
+	}
+	for path, text := range files(t, ".md") {
+		name := strings.TrimPrefix(filepath.ToSlash(path), root+"/")
+		isGuide := name == "README.md" || strings.HasPrefix(name, "docs/")
+		if !isGuide || name == "docs/upgrading.md" {
+			continue
+		}
+		for subject, pattern := range history {
+			if subject == "a commit" && strings.HasPrefix(name, "docs/benchmarks") {
+				continue // a measurement names the code that it measured
+			}
+			for _, found := range pattern.FindAllString(code.ReplaceAllString(text, ""), -1) {
+				t.Errorf("%s names %s (%q): move that to docs/upgrading.md", name, subject, found)
+			}
+		}
+	}
 }
 
 // code matches a fenced code block.

@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
+// Guarantee: I7.
 func TestRabbitMQStoppedAndKilled(t *testing.T) {
 	t.Parallel()
 	s := privateRabbitMQ(t)

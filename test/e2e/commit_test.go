@@ -11,6 +11,7 @@ import (
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 )
 
+// Guarantee: I1.
 func TestCommitReplyLostTakesEffectOnce(t *testing.T) {
 	t.Parallel()
 	fx, k := commitsCut(t, faultproxy.Reply, "COMMIT\x00")

@@ -81,6 +81,7 @@ func (r *workerPair) compete(result error) {
 	r.other.requireReady(0)
 }
 
+// Guarantee: I2.
 func TestConcurrentDuplicateWaitsForCommit(t *testing.T) {
 	t.Parallel()
 	forBothLayouts(t, func(t *testing.T, r *workerPair) {
@@ -90,6 +91,7 @@ func TestConcurrentDuplicateWaitsForCommit(t *testing.T) {
 	})
 }
 
+// Guarantee: I2.
 func TestConcurrentDuplicateRunsAfterRollback(t *testing.T) {
 	t.Parallel()
 	forBothLayouts(t, func(t *testing.T, r *workerPair) {

@@ -15,6 +15,8 @@ import (
 
 // One poison message among a thousand is set aside after six crashes, the first of which is not
 // counted. No other message is set aside.
+//
+// Guarantee: I4.
 func TestCrashLoop(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)

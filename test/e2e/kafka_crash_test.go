@@ -16,6 +16,8 @@ func (s childSpec) of(topic *kafkatest.Topic) childSpec {
 
 // The process is killed while one message is in its handler and later ones are settled. That message
 // is redelivered, and none takes effect twice.
+//
+// Guarantee: I6.
 func TestKafkaKilledWithAGap(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)

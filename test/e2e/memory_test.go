@@ -13,6 +13,8 @@ import (
 )
 
 // The worker runs in a child process, so that other tests do not affect its heap.
+//
+// Guarantee: I8.
 func TestBacklogDoesNotFillTheMemory(t *testing.T) {
 	t.Parallel()
 	const size, prefetch = 10 << 10, 250

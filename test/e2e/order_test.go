@@ -19,6 +19,8 @@ import (
 
 // Handlers fail and panic, and the connection to RabbitMQ is cut, among 2 000
 // messages of 40 keys.
+//
+// Guarantee: I5.
 func TestOrderPerKeyWithWorkersUnderFailures(t *testing.T) {
 	t.Parallel()
 	const total, keys, workers = 2000, 40, 8

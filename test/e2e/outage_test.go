@@ -17,6 +17,7 @@ import (
 // outageVariable makes the outage longer: ACKAFTER_E2E_OUTAGE=60s.
 const outageVariable = "ACKAFTER_E2E_OUTAGE"
 
+// Guarantee: I7.
 func TestPostgreSQLOutage(t *testing.T) {
 	t.Parallel()
 	d := testmain.Size(3*time.Second, 20*time.Second)

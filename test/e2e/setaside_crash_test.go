@@ -40,6 +40,7 @@ var crashPoints = []crashPoint{
 	{name: "after the commit of a retry", spec: childSpec{HoldRetried: true}, says: []string{"retried a"}, aside: 0, effects: 1},
 }
 
+// Guarantee: I4.
 func TestSetAsideKilled(t *testing.T) {
 	t.Parallel()
 	for _, point := range crashPoints {

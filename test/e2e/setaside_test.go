@@ -241,6 +241,7 @@ var anyBytes = func() []byte {
 	return all
 }()
 
+// Guarantee: I4.
 func TestSetAsideKeepsAllOfAnAMQPMessage(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -264,6 +265,7 @@ func TestSetAsideKeepsAllOfAnAMQPMessage(t *testing.T) {
 	fx.requireEffects("a")
 }
 
+// Guarantee: I4.
 func TestSetAsideKeepsAllOfAKafkaRecord(t *testing.T) {
 	t.Parallel()
 	headers := consumer.Headers{
@@ -293,6 +295,8 @@ func TestSetAsideKeepsAllOfAKafkaRecord(t *testing.T) {
 }
 
 // Repeated outages during a delayed retry count as neither attempts nor crashes.
+//
+// Guarantee: I7.
 func TestOutageDuringDelayedRetryCountsNoAttempt(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)

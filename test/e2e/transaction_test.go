@@ -81,6 +81,7 @@ func TestHandlerThatCommitsBySQLIsReportedAndTakesEffectOnce(t *testing.T) {
 	fx.q.requireReady(0)
 }
 
+// Guarantee: I3.
 func TestSwallowedSQLErrorIsNotAcknowledged(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -110,6 +111,8 @@ func TestSwallowedSQLErrorIsNotAcknowledged(t *testing.T) {
 }
 
 // However an attempt fails, none of its state reaches the next one.
+//
+// Guarantee: I3.
 func TestFailedAttemptsLeaveNothing(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)

@@ -139,6 +139,7 @@ func onRabbitMQ(t *testing.T) (consumer.Source, func([]*consumer.Message)) {
 	}
 }
 
+// Guarantee: C9.
 func TestThreeShardsWithOneDown(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]broker{"kafka": onKafka, "rabbitmq": onRabbitMQ} {
@@ -175,6 +176,7 @@ func TestThreeShardsWithOneDown(t *testing.T) {
 	}
 }
 
+// Guarantee: C9.
 func TestMovingATenant(t *testing.T) {
 	t.Parallel()
 	psql, dir := servers.RequireProgram(t, "psql"), t.TempDir()

@@ -125,6 +125,7 @@ func runUntilCleanup(t *testing.T, r consumer.Runnable) {
 	t.Cleanup(func() { require.NoError(t, <-done) })
 }
 
+// Guarantee: D6.
 func TestFeaturesWorkBehindPgBouncer(t *testing.T) {
 	url := pgtest.URL(t)
 	t.Parallel()

@@ -18,6 +18,8 @@ import (
 )
 
 // No feature may act on an unreplicated row, whether it wrote the row or found it later.
+//
+// Guarantee: D6.
 func TestFeaturesWaitForSynchronousStandby(t *testing.T) {
 	pgtest.URL(t)
 	t.Parallel()

@@ -122,6 +122,7 @@ var clientFaults = map[string]func(context.Context, pgx.Tx, sender){
 	},
 }
 
+// Guarantee: I3.
 func TestIgnoredClientErrorPreventsCommit(t *testing.T) {
 	t.Parallel()
 	for mode := pgx.QueryExecModeCacheStatement; mode <= pgx.QueryExecModeSimpleProtocol; mode++ {

@@ -55,6 +55,7 @@ func TestProtobuf(t *testing.T) {
 	requireDecoded(t, db, h, body, body[:len(body)-1], []byte(`{"cents":250}`))
 }
 
+// Guarantee: C8.
 func TestAvroThroughARegistryOutage(t *testing.T) {
 	t.Parallel()
 	const schema = `{"type":"record","name":"Order","fields":[{"name":"cents","type":"long"}]}`

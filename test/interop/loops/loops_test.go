@@ -87,6 +87,7 @@ func ids(from, to int) (all []string) {
 	return all
 }
 
+// Guarantee: C2.
 func TestLoopsSurviveAnOutageAndARebalance(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
@@ -130,6 +131,7 @@ func testLoop(t *testing.T, publish func(...string), loop func(context.Context, 
 	require.Equal(t, 1, l.Int(t, `select count(*) from %s.failed_messages`))
 }
 
+// Guarantee: C1.
 func TestFromOnceToTheRunnerWithoutAStop(t *testing.T) {
 	t.Parallel()
 	l, q := newLedger(t), newQueue(t)
