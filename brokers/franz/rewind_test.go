@@ -2,13 +2,32 @@ package franz_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/rewindtest"
 )
 
+func committingEvery(interval time.Duration) rewindtest.NewSource {
+	return func(t *testing.T, topic *kafkatest.Topic) consumer.Source {
+		c := config(topic)
+		c.CommitInterval = interval
+		return newSource(t, c)
+	}
+}
+
 func TestRewind(t *testing.T) {
 	t.Parallel()
-	rewindtest.Run(t, func(t *testing.T, topic *kafkatest.Topic) consumer.Source { return newSource(t, config(topic)) })
+	rewindtest.Run(t, committingEvery(50*time.Millisecond))
+}
+
+func TestRewindAfterHiddenFailover(t *testing.T) {
+	t.Parallel()
+	rewindtest.HiddenFailover(t, committingEvery(time.Hour))
+}
+
+func TestRewindAfterFailoverUnderLoad(t *testing.T) {
+	t.Parallel()
+	rewindtest.FailoverUnderLoad(t, committingEvery(50*time.Millisecond))
 }

@@ -32,10 +32,17 @@ func TestRewindAfterHiddenFailover(t *testing.T) {
 	rewindtest.HiddenFailover(t, committingEvery(time.Hour))
 }
 
+func TestRewindAfterFailoverUnderLoad(t *testing.T) {
+	t.Parallel()
+	rewindtest.FailoverUnderLoad(t, committingEvery(50*time.Millisecond))
+}
+
 func TestShardsCannotRewind(t *testing.T) {
 	t.Parallel()
 	source := kafka.Group([]string{"localhost:9092"}, "billing", "payments")
 	require.True(t, consumer.CanRewind(source))
 	split := consumer.Split(source, []string{"a"}, func(*consumer.Message) (string, error) { return "a", nil })
 	require.False(t, consumer.CanRewind(split.Source("a")))
+	_, err := consumer.New(consumer.Config[struct{}]{Source: split.Source("a"), Rewind: true})
+	require.ErrorContains(t, err, "without Split")
 }

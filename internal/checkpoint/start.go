@@ -92,7 +92,7 @@ func (k *Keeper) open(ctx context.Context, p Partition) (record Record, err erro
 // rewind returns the offset from which a database that is behind the committed offset of the series
 // s has to read again. It returns errUnconfirmed until an operator has confirmed a rewind that needs it.
 func (k *Keeper) rewind(ctx context.Context, a Assignment, s series, record Record) (to int64, err error) {
-	to, doubt := target(s, record)
+	to, risk := target(s, record)
 	to = min(to, a.Committed)
 	r := Rewind{Partition: a.Partition, Series: s.id, From: a.Committed, To: to}
 	lost := describeLoss(a, to)
@@ -108,16 +108,16 @@ func (k *Keeper) rewind(ctx context.Context, a Assignment, s series, record Reco
 	case known && record.State == Started: // by the previous owner of the partition
 		return to, nil
 	case known && record.State == Confirmed:
-		doubt = ""
+		risk = ""
 	case record.State == Waiting:
-		doubt = "the committed offset changed while the rewind waited for confirmation"
-	case doubt == "" && to < a.Committed:
-		doubt, err = k.checkAge(ctx, a, to, min(record.Age, s.age()))
+		risk = "the committed offset changed while the rewind waited for confirmation"
+	case risk == "" && to < a.Committed:
+		risk, err = k.checkAge(ctx, a, to, min(record.Age, s.age()))
 		if err != nil {
 			return 0, err
 		}
 	}
-	r.State, r.Note = rewindState(r, lost, doubt)
+	r.State, r.Note = rewindState(r, lost, risk)
 	if err := k.recordRewind(ctx, record, r); err != nil {
 		return 0, err
 	}
@@ -127,12 +127,13 @@ func (k *Keeper) rewind(ctx context.Context, a Assignment, s series, record Reco
 	return to, nil
 }
 
-// rewindState returns the state in which r is stored, and its note. A doubt requires confirmation.
-func rewindState(r Rewind, lost, doubt string) (state State, note string) {
+// rewindState returns the state in which r is stored, and its note. Unless risk is empty, the
+// rewind requires confirmation, and risk is the note.
+func rewindState(r Rewind, lost, risk string) (state State, note string) {
 	note = lost + " are read again, because the database had lost their effects"
 	switch {
-	case doubt != "":
-		return Waiting, doubt
+	case risk != "":
+		return Waiting, risk
 	case r.To == r.From: // only the first checkpoint of the series was lost
 		return "", note
 	}
@@ -159,8 +160,8 @@ func describeLoss(a Assignment, to int64) string {
 }
 
 // target returns the offset up to which the database is known to be complete. If it is older than
-// the series s, that may not be certain, and doubt explains the decision that an operator has to make.
-func target(s series, record Record) (offset int64, doubt string) {
+// the series s, that may not be certain, and risk explains the decision that an operator has to make.
+func target(s series, record Record) (offset int64, risk string) {
 	switch {
 	case record.Series == s.id:
 		return record.Offset, ""
@@ -185,9 +186,9 @@ func checkRetained(ctx context.Context, a Assignment, to int64) error {
 		ErrExpired, to, min(first, a.Committed)-1, a.Partition, a.Partition.Group, a.Partition.Topic, a.Partition.Number)
 }
 
-// checkAge returns a doubt if the lost work may be older than the limit. age is the time since the
-// checkpoint at the offset to was written.
-func (k *Keeper) checkAge(ctx context.Context, a Assignment, to int64, age time.Duration) (doubt string, err error) {
+// checkAge describes the risk if the lost work may be older than the limit, and otherwise returns "".
+// age is the time since the checkpoint at the offset to was written.
+func (k *Keeper) checkAge(ctx context.Context, a Assignment, to int64, age time.Duration) (risk string, err error) {
 	limit := k.guard.Limit
 	if limit < 0 {
 		return "Config.RewindLimit requires confirmation of every rewind", nil

@@ -46,7 +46,7 @@ func (f *fixture) send(n int) {
 }
 
 func (f *fixture) book(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
-	_, err := tx.Exec(ctx, f.db.SQL("insert into %s.ledger (n) values ($1::text::int)"), m.ID)
+	_, err := tx.Exec(ctx, f.db.SQL("insert into %s.ledger (n) values ($1::text::int)"), string(m.Body))
 	return err
 }
 

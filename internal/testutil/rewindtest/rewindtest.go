@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
@@ -33,6 +34,8 @@ func Run(t *testing.T, newSource NewSource) {
 		"OperatorReset":          operatorReset,
 		"RollbackAndBack":        rollbackAndBack,
 		"OldWorkWaits":           oldWorkWaits,
+		"CheckpointIsDeleted":    checkpointIsDeleted,
+		"DownstreamConsumer":     downstreamConsumer,
 		"RenamedSubscriber":      renamedSubscriber,
 		"StatementsFollowCommit": statementsFollowCommits,
 	} {
@@ -156,6 +159,43 @@ func oldWorkWaits(f *fixture) {
 	f.send(1)
 	f.confirmRewind(f.start(func(c *consumer.Config[pgx.Tx]) { c.RewindLimit = time.Nanosecond }), 3)
 	f.awaitLedger(numbers(0, 7))
+}
+
+// checkpointIsDeleted also follows the remedy in the error.
+func checkpointIsDeleted(f *fixture) {
+	f.process(3)
+	restore := f.backup()
+	f.process(5)
+	restore()
+	f.DeleteBefore(0, 6)
+
+	err := f.start().wait()
+	require.ErrorIs(f.t, err, kafka.ErrOffsetOutOfRange)
+	require.ErrorContains(f.t, err, "offsets 3 to 5 of "+f.Name+"/0")
+	require.ErrorContains(f.t, err, "--reset-offsets --to-earliest")
+	require.EqualValues(f.t, 8, f.Committed(0))
+
+	f.Commit(0, 6)
+	f.start()
+	f.awaitLedger([]int{0, 1, 2, 6, 7})
+}
+
+// downstreamConsumer loses events that were already published. The rewind writes them again with
+// the same IDs, so a service with another database skips them.
+func downstreamConsumer(f *fixture) {
+	downstream := f.startDownstream()
+	f.process(3, f.withEvents(downstream))
+	restore := f.backup()
+	f.process(3, f.withEvents(downstream))
+	downstream.awaitLedger(numbers(0, 6))
+	f.awaitEmptyOutbox()
+
+	restore()
+	f.send(3)
+	f.start(f.withEvents(downstream))
+	f.awaitLedger(numbers(0, 9))
+	downstream.awaitLedger(numbers(0, 9))
+	kafkatest.Eventually(f.t, "the lost events are published again", func() bool { return downstream.Committed(0) >= 12 })
 }
 
 // confirmRewind waits until w asks for confirmation, with booked messages in the ledger, and gives it.

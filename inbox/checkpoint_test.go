@@ -1,0 +1,32 @@
+package inbox_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/exampletest"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/migrations"
+)
+
+func TestRewindIsRejectedOnCitus(t *testing.T) {
+	t.Parallel()
+	b := fixtureOn(t, pgtest.On(t, exampletest.Database(t, pgtest.URL(t))), inbox.Config{})
+	require.NoError(t, b.CheckRewind(b.ctx))
+
+	b.MustExec(t, citusCatalog)
+	b.MustExec(t, "insert into pg_dist_partition values ('%s.effects', 'h')")
+	require.NoError(t, migrations.Apply(b.ctx, b.Pool, migrations.Config{Schema: b.Schema}))
+	err := b.Checkpoints(subscriber).Check(b.ctx)
+	require.ErrorContains(t, err, "with Citus")
+	require.NotErrorIs(t, err, consumer.ErrOutage)
+}
+
+func TestRewindNeedsItsMigration(t *testing.T) {
+	t.Parallel()
+	b := fixtureOn(t, pgtest.WithoutFeatures(t), inbox.Config{})
+	require.ErrorIs(t, b.CheckRewind(b.ctx), migrations.ErrOutdated)
+}
