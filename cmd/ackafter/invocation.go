@@ -62,6 +62,18 @@ func (c *invocation) actorFlag() {
 	c.flags.StringVar(&c.actor, "actor", name, "`name` to record in the history; overrides ACKAFTER_ACTOR")
 }
 
+// topicFlag defines --topic. It rejects an empty value, because a script's unset variable must not
+// select every topic.
+func (c *invocation) topicFlag(topic *string, usage string) {
+	c.flags.Func("topic", usage, func(s string) error {
+		if s == "" || *topic != "" {
+			return errors.New("must be given once and not empty")
+		}
+		*topic = s
+		return nil
+	})
+}
+
 // durationFlag defines a flag that is parsed by operator.ParseDuration.
 func (c *invocation) durationFlag(d *time.Duration, name, usage string) {
 	c.flags.Func(name, usage, func(s string) (err error) {

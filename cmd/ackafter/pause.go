@@ -35,13 +35,7 @@ func newControl(c *invocation) *control {
 
 // pauseFlags defines the flags that pause and resume share.
 func (c *control) pauseFlags() {
-	c.flags.Func("topic", "only messages with this `topic`: a Kafka topic or a RabbitMQ routing key", func(topic string) error {
-		if topic == "" || c.target.Topic != "" { // a script's unset variable must not select everything
-			return errors.New("must be given once and not empty")
-		}
-		c.target.Topic = topic
-		return nil
-	})
+	c.topicFlag(&c.target.Topic, "only messages with this `topic`: a Kafka topic or a RabbitMQ routing key")
 	c.durationFlag(&c.wait, "wait", "how long to wait for the workers to confirm, a `duration` (default 10s)")
 }
 

@@ -11,7 +11,8 @@ import (
 func confirmRewinds(ctx context.Context, c *invocation) error {
 	c.actorFlag()
 	subscriber := c.flags.String("subscriber", "", "subscriber `name`, as printed by rewinds list")
-	topic := c.flags.String("topic", "", "confirm only the partitions of this `topic`")
+	var topic string
+	c.topicFlag(&topic, "confirm only the partitions of this `topic`")
 	yes := c.flags.Bool("yes", false, "confirm that external calls may be repeated")
 	if err := c.open(ctx, "subscriber"); err != nil {
 		return err
@@ -19,7 +20,7 @@ func confirmRewinds(ctx context.Context, c *invocation) error {
 	if !*yes {
 		return usagef("a rewind repeats the external calls of the lost messages, and a provider that no longer has their keys performs them again. Add --yes to confirm")
 	}
-	n, err := operator.ConfirmRewinds(ctx, c.pool, c.schema, *subscriber, *topic, plaintext.Short(c.actor, 200))
+	n, err := operator.ConfirmRewinds(ctx, c.pool, c.schema, *subscriber, topic, plaintext.Short(c.actor, 200))
 	if err != nil {
 		return err
 	}
