@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -13,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/brokers"
@@ -149,7 +147,7 @@ func (a *admin) awaitDatabase(ctx context.Context, step func(context.Context) er
 			a.lifecycle.Enter(consumer.Starting, nil)
 			return nil
 		}
-		if ctx.Err() != nil || !isOutage(err) {
+		if ctx.Err() != nil || !pgerr.IsTransient(err) {
 			return err
 		}
 		a.lifecycle.Enter(consumer.Starting, err)
@@ -162,17 +160,6 @@ func (a *admin) awaitDatabase(ctx context.Context, step func(context.Context) er
 			return fmt.Errorf("%w; stopped waiting: %w", err, ctx.Err())
 		}
 	}
-}
-
-// isOutage reports whether waiting can end err. An error that neither the server nor the network has
-// caused, such as an invalid setting, is not an outage.
-func isOutage(err error) bool {
-	if pgerr.Code(err) != "" {
-		return pgerr.IsTransient(err)
-	}
-	var connectErr *pgconn.ConnectError
-	var netErr net.Error
-	return errors.Is(err, consumer.ErrOutage) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &connectErr) || errors.As(err, &netErr)
 }
 
 type operatorKey struct{}

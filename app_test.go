@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -24,6 +26,7 @@ import (
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/steps"
 )
@@ -236,6 +239,25 @@ func TestOpenWaitsForTheDatabaseAndIsAliveMeanwhile(t *testing.T) {
 	require.Equal(t, http.StatusOK, status("/readyz/database"))
 }
 
+// Such errors come neither from the server nor from the network.
+func TestOpenWaitsOutAnyTransientError(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	failures := make(chan error, 2)
+	failures <- errors.New("the credential service is unavailable")
+	failures <- pgconn.ErrConnClosed
+	close(failures)
+	poolConfig := f.Pool.Config()
+	poolConfig.BeforeConnect = func(context.Context, *pgx.ConnConfig) error { return <-failures }
+	pool, err := pgxpool.NewWithConfig(t.Context(), poolConfig)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	f.cfg.DatabaseURL = ""
+	f.cfg.Pool = pool
+	f.open()
+	require.Empty(t, failures)
+}
+
 func TestWebUIRequiresAuthentication(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
@@ -257,6 +279,7 @@ func TestOpenNamesInvalidSettings(t *testing.T) {
 		"DatabaseURL: is empty": {Keep: day},
 		"Inbox.Schema":          {DatabaseURL: unused, Keep: day, Inbox: inbox.Config{Schema: "other"}},
 		"Isolation":             {DatabaseURL: unused, Keep: day, Inbox: inbox.Config{Isolation: "none"}},
+		"Migrations.Timeout":    {DatabaseURL: unused, Keep: day, Migrations: migrations.Config{Timeout: -1}},
 		"AdminAddr":             {DatabaseURL: unused, Keep: day, AdminAddr: "8080"},
 	} {
 		_, err := ackafter.Open(t.Context(), cfg)
