@@ -16,7 +16,10 @@ import (
 
 // Config configures a [Runner]. Subscriber, Source, Inbox and either Handler or Batch are
 // required. All other fields have safe defaults. Functions must be safe for concurrent use.
+// docs/configuration.md summarizes the fields, in the same groups.
 type Config[Tx any] struct {
+	// --- What to run ---
+
 	// Subscriber names the subscription, in at most 255 bytes. Each message ID is processed
 	// once per subscriber, across all runners with that name. Use different names for handlers
 	// that do different things, and for queues whose IDs overlap. If you change the name,
@@ -38,6 +41,8 @@ type Config[Tx any] struct {
 	// Middleware wraps Handler, with the first element outermost. It cannot be used with Batch.
 	Middleware []Middleware[Tx]
 
+	// --- Identity and order ---
+
 	// MessageID returns the ID by which duplicates are recognized. The ID should come from the
 	// producer and stay the same when it resends; see docs/message-ids.md. Nil means BrokerID,
 	// in which case Run fails for Kafka, which has no ID property.
@@ -54,116 +59,6 @@ type Config[Tx any] struct {
 	// message is set aside as ReasonUnidentified. Nil means that only the source sets keys.
 	Key func(*Message) []byte
 
-	// Workers is the number of concurrent handlers per stream. Messages with the same key are
-	// still handled sequentially. That includes delayed retries, of which the runner also runs up
-	// to Workers per stream at once, within MaxTransactions. Zero means 1.
-	Workers int
-
-	// MaxBatch is the maximum number of messages per transaction. A worker takes its share of
-	// what is available and never waits for more, so a high value leaves no worker idle. It also
-	// applies to a backlog of delayed retries. A failed batch is
-	// rolled back and split before any attempt is counted, which may repeat a handler's effects
-	// outside the transaction. Zero means 1 with Handler and 100 with Batch.
-	MaxBatch int
-
-	// MaxTransactions limits this runner's concurrent transactions across all streams. Zero
-	// means the inbox's limit, which for PostgreSQL is one less than the pool size. Set it if
-	// runners share a pool.
-	MaxTransactions int
-
-	// RateLimit, if not nil, must grant a token before each attempt at a message, including retries
-	// and duplicates. The wait holds no transaction and does not count toward HandlerTimeout.
-	// A batch has only as many messages as there are tokens. The token of a message that is
-	// rolled back or stored before its handler runs goes to the next message.
-	RateLimit RateLimiter
-
-	// MaxBodyBytes is the maximum body size. A larger message is set aside for good as
-	// ReasonTooLarge without an attempt. It does not limit memory, because the message has
-	// already been received; see BufferBytes. Zero means no limit.
-	MaxBodyBytes int
-
-	// Buffer is the maximum number of unacknowledged messages held per stream, including those
-	// that wait for a retry or for an earlier message with their key. Fetching stops while it
-	// is full. Up to 10,000 more are fetched past messages whose handler reports an outage, because
-	// they may succeed. Zero means the greater of 256 and 4 * Workers * MaxBatch.
-	Buffer int
-
-	// BufferBytes limits the bodies, keys and headers that all streams hold together. Half of it is
-	// reserved for the streams in equal shares. The runner still holds one message per stream and two
-	// per worker, and each stream can exceed the limit by one fetch. The source's own buffers are
-	// separate. Zero means 32 MiB.
-	BufferBytes int
-
-	// HandlerTimeout limits one attempt at a message or a whole batch. It cannot be disabled,
-	// because a hung handler would block its stream forever. Zero means 30 s.
-	HandlerTimeout time.Duration
-
-	// AckTimeout limits each acknowledgement, each publication to DeadLetter and each call of
-	// OnSetAside. Zero means 10 s.
-	AckTimeout time.Duration
-
-	// StopWithin limits how long Run takes to return after its context is canceled. After that,
-	// Run abandons what is still running and returns an error. Set it slightly below the process's
-	// grace period, such as 25 s for the 30 s of Kubernetes. Zero means no overall limit.
-	StopWithin time.Duration
-
-	// StallAfter is how long a stream may hold messages without settling any before the runner
-	// reports Stalled and logs the cause. A stream is not stalled if it holds fewer than 10
-	// messages and each is in immediate retries or blocked behind one that is. Zero means the
-	// greater of 1 minute and twice HandlerTimeout. A negative value disables the check.
-	// It is also how long a backlog must grow before Health.FallingBehind reports it.
-	StallAfter time.Duration
-
-	// DrainTimeout is how long running handlers may continue after a shutdown begins or their
-	// stream is lost, before their context is canceled. Together with AbandonTimeout and the
-	// time to close the source, it must fit in the process's grace period. Zero means half of
-	// StopWithin if that is set, and otherwise 15 s.
-	DrainTimeout time.Duration
-
-	// AbandonTimeout is how long Run waits after DrainTimeout for commits in progress and for
-	// handlers that ignore their context. It then abandons their goroutines and returns an
-	// error. Zero means a quarter of StopWithin if that is set, and otherwise 10 s.
-	AbandonTimeout time.Duration
-
-	// StartTimeout is how long Run waits at startup for an unavailable database or broker.
-	// Later outages never end Run. Zero means 30 s.
-	StartTimeout time.Duration
-
-	// WaitAtStart makes Run wait without limit for an unavailable database or broker. StartTimeout
-	// then limits each check. Other problems, such as a missing migration, still end Run.
-	WaitAtStart bool
-
-	// Attempts is the number of immediate attempts before a message is set aside: stored in
-	// failed_messages and acknowledged. Until then, later messages with its key wait. Without
-	// a FailureInbox or a DeadLetter, attempts are unlimited. Zero means 3.
-	Attempts int
-
-	// Retry is the backoff between immediate attempts. A RetryAfter above its Max sets the
-	// message aside until it is due. Zero means 100 ms to 30 s, so the three default attempts
-	// are separated by at most 300 ms in total.
-	Retry Backoff
-
-	// RetryLater lists the delays before each further attempt at a message that was set aside,
-	// each shortened randomly by up to a tenth. These retries run from the database, without
-	// the broker. After the last one, the message is set aside for good and requires operator
-	// action. Nil means 1 minute, 10 minutes, 1 hour and 6 hours. Empty means no delayed retries.
-	RetryLater []time.Duration
-
-	// CrashLimit is the number of consecutive attempts during which the process may die before
-	// the message is set aside for good. The first delivery is not counted. Zero means 5, which
-	// leaves room for unrelated crashes.
-	CrashLimit int
-
-	// UnidentifiedLimit is how many messages without an ID are set aside while no message has
-	// had one. Beyond that, MessageID is assumed to be wrong: the runner is Paused and leaves
-	// such messages unacknowledged until one with an ID arrives. If that blocks the source
-	// (Traits.Serial), up to 256 more are set aside, each after a second. Zero means 10.
-	// A negative value means no limit.
-	UnidentifiedLimit int
-
-	// RetryPoll is the interval between checks for delayed retries that are due. Zero means 1 s.
-	RetryPoll time.Duration
-
 	// KeepOrder preserves the order within a key even when a message is set aside. Later
 	// messages are stored behind it, and handled in order after it succeeds or is discarded.
 	// With package inbox, this costs no round trip. If false, later messages overtake it, and the
@@ -171,7 +66,7 @@ type Config[Tx any] struct {
 	KeepOrder bool
 
 	// Horizon is the maximum age of a message that has no deduplication record. An older one is
-	// set aside for good as ReasonLate, because its record may have been deleted. So is a younger
+	// set aside permanently as ReasonLate, because its record may have been deleted. So is a younger
 	// one if the inbox reports deletions up to its time; see HorizonInbox. Set Horizon below the
 	// retention period; with package retention, Run enforces that. Zero disables both checks.
 	//
@@ -201,19 +96,142 @@ type Config[Tx any] struct {
 	// Zero means 1 hour. A negative value requires confirmation of every rewind.
 	RewindLimit time.Duration
 
+	// --- Throughput and memory ---
+
+	// Workers is the number of concurrent handlers per stream. Messages with the same key are
+	// still handled sequentially. That includes delayed retries, of which the runner also runs up
+	// to Workers per stream at once, within MaxTransactions. Zero means 1.
+	Workers int
+
+	// MaxBatch is the maximum number of messages per transaction. A worker takes its share of
+	// what is available and never waits for more, so a high value leaves no worker idle. It also
+	// applies to a backlog of delayed retries. A failed batch is
+	// rolled back and split before any attempt is counted, which may repeat a handler's effects
+	// outside the transaction. Zero means 1 with Handler and 100 with Batch.
+	MaxBatch int
+
+	// MaxTransactions limits this runner's concurrent transactions across all streams. Zero
+	// means the inbox's limit, which for PostgreSQL is one less than the pool size. Set it if
+	// runners share a pool.
+	MaxTransactions int
+
+	// RateLimit, if not nil, must grant a token before each attempt at a message, including retries
+	// and duplicates. The wait holds no transaction and does not count toward HandlerTimeout.
+	// A batch has only as many messages as there are tokens. The token of a message that is
+	// rolled back or stored before its handler runs goes to the next message.
+	RateLimit RateLimiter
+
+	// Buffer is the maximum number of unacknowledged messages held per stream, including those
+	// that wait for a retry or for an earlier message with their key. Fetching stops while it
+	// is full. Up to 10,000 more are fetched past messages whose handler reports an outage, because
+	// they may succeed. Zero means the greater of 256 and 4 * Workers * MaxBatch.
+	Buffer int
+
+	// BufferBytes limits the bodies, keys and headers that all streams hold together. Half of it is
+	// reserved for the streams in equal shares. The runner still holds one message per stream and two
+	// per worker, and each stream can exceed the limit by one fetch. The source's own buffers are
+	// separate. Zero means 32 MiB.
+	BufferBytes int
+
+	// MaxBodyBytes is the maximum body size. A larger message is set aside permanently as
+	// ReasonTooLarge without an attempt. It does not limit memory, because the message has
+	// already been received; see BufferBytes. Zero means no limit.
+	MaxBodyBytes int
+
+	// --- Failures ---
+
+	// HandlerTimeout limits one attempt at a message or a whole batch. It cannot be disabled,
+	// because a hung handler would block its stream forever. Zero means 30 s.
+	HandlerTimeout time.Duration
+
+	// Attempts is the number of immediate attempts before a message is set aside: stored in
+	// failed_messages and acknowledged. Until then, later messages with its key wait. Without
+	// a FailureInbox or a DeadLetter, attempts are unlimited. Zero means 3.
+	Attempts int
+
+	// Retry is the backoff between immediate attempts. A RetryAfter above its Max sets the
+	// message aside until it is due. Zero means 100 ms to 30 s, so the three default attempts
+	// are separated by at most 300 ms in total.
+	Retry Backoff
+
+	// RetryLater lists the delays before each further attempt at a message that was set aside,
+	// each shortened randomly by up to a tenth. These retries run from the database, without
+	// the broker. After the last one, the message is set aside permanently and requires operator
+	// action. Nil means 1 minute, 10 minutes, 1 hour and 6 hours. Empty means no delayed retries.
+	RetryLater []time.Duration
+
+	// RetryPoll is the interval between checks for delayed retries that are due. Zero means 1 s.
+	RetryPoll time.Duration
+
 	// Classify receives each result of the handler, including nil, and returns the error to use
 	// instead. It may mark the error with Permanent or RetryAfter, or return nil to commit.
 	// Unlike Middleware, it also sees errors of Batch and of queued statements (inbox.Queue).
 	// It is not called for panics. Nil means that errors are used unchanged.
 	Classify func(error) error
 
-	// DeadLetter receives the messages that are set aside for good. Delayed retries still wait
+	// CrashLimit is the number of consecutive attempts during which the process may die before
+	// the message is set aside permanently. The first delivery is not counted. Zero means 5, which
+	// leaves room for unrelated crashes.
+	CrashLimit int
+
+	// UnidentifiedLimit is how many messages without an ID are set aside while no message has
+	// had one. Beyond that, MessageID is assumed to be wrong: the runner is Paused and leaves
+	// such messages unacknowledged until one with an ID arrives. If that blocks the source
+	// (Traits.Serial), up to 256 more are set aside, each after a second. Zero means 10.
+	// A negative value means no limit.
+	UnidentifiedLimit int
+
+	// DeadLetter receives the messages that are set aside permanently. Delayed retries still wait
 	// in failed_messages; with an empty RetryLater, that table is unused. DeadLetter cannot be
 	// combined with KeepOrder. If it is an io.Closer, Run closes it. Nil means that the
 	// messages stay in failed_messages.
 	DeadLetter DeadLetter
 
-	// OnSetAside, if not nil, is called after a message is set aside for good and acknowledged.
+	// Probe is the backoff between attempts to reach an unavailable database or DeadLetter.
+	// Zero means 100 ms to 5 s. The default Max is 800 ms instead while only the inbox's own
+	// statements fail, and after ErrPossibleOutage.
+	Probe Backoff
+
+	// AckTimeout limits each acknowledgement, each publication to DeadLetter and each call of
+	// OnSetAside. Zero means 10 s.
+	AckTimeout time.Duration
+
+	// --- Startup and shutdown ---
+
+	// StartTimeout is how long Run waits at startup for an unavailable database or broker.
+	// Later outages never end Run. Zero means 30 s.
+	StartTimeout time.Duration
+
+	// WaitAtStart makes Run wait without limit for an unavailable database or broker. StartTimeout
+	// then limits each check. Other problems, such as a missing migration, still end Run.
+	WaitAtStart bool
+
+	// StopWithin limits how long Run takes to return after its context is canceled. After that,
+	// Run abandons what is still running and returns an error. Set it slightly below the process's
+	// grace period, such as 25 s for the 30 s of Kubernetes. Zero means no overall limit.
+	StopWithin time.Duration
+
+	// DrainTimeout is how long running handlers may continue after a shutdown begins or their
+	// stream is lost, before their context is canceled. Together with AbandonTimeout and the
+	// time to close the source, it must fit in the process's grace period. Zero means half of
+	// StopWithin if that is set, and otherwise 15 s.
+	DrainTimeout time.Duration
+
+	// AbandonTimeout is how long Run waits after DrainTimeout for commits in progress and for
+	// handlers that ignore their context. It then abandons their goroutines and returns an
+	// error. Zero means a quarter of StopWithin if that is set, and otherwise 10 s.
+	AbandonTimeout time.Duration
+
+	// --- Monitoring ---
+
+	// StallAfter is how long a stream may hold messages without settling any before the runner
+	// reports Stalled and logs the cause. A stream is not stalled if it holds fewer than 10
+	// messages and each is in immediate retries or blocked behind one that is. Zero means the
+	// greater of 1 minute and twice HandlerTimeout. A negative value disables the check.
+	// It is also how long a backlog must grow before Health.FallingBehind reports it.
+	StallAfter time.Duration
+
+	// OnSetAside, if not nil, is called after a message is set aside permanently and acknowledged.
 	// Use it for alerts, not for records: a crash or a lost connection can skip the call. It
 	// blocks a worker but no transaction, and its context expires after AckTimeout. A panic
 	// is logged.
@@ -221,11 +239,6 @@ type Config[Tx any] struct {
 
 	// Observer receives events for traces and metrics. The zero value observes nothing.
 	Observer Observer
-
-	// Probe is the backoff between attempts to reach an unavailable database or DeadLetter.
-	// Zero means 100 ms to 5 s. The default Max is 800 ms instead while only the inbox's own
-	// statements fail, and after ErrPossibleOutage.
-	Probe Backoff
 
 	// Logger receives one line per problem. Healthy messages are logged only at debug level.
 	// Attributes follow OpenTelemetry's messaging conventions. Nil means slog.Default().
@@ -355,7 +368,7 @@ func (c Config[Tx]) validateOrder(v *validate.Errors) {
 			v.Required("DeadLetter", c.DeadLetter)
 		}
 		if c.KeepOrder {
-			v.Add("DeadLetter", "cannot be used with KeepOrder: messages wait behind one that is in failed_messages, and a dead letter is not")
+			v.Add("DeadLetter", "cannot be used with KeepOrder, because later messages cannot wait for a dead letter: remove one of them, or in an app set Consumer.Unordered")
 		}
 	}
 }

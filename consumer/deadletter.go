@@ -12,7 +12,7 @@ import (
 )
 
 // DeadLetter is a destination, such as a RabbitMQ exchange or a Kafka topic, that replaces
-// failed_messages for messages that are set aside for good. The runner acknowledges a message
+// failed_messages for messages that are set aside permanently. The runner acknowledges a message
 // only after Publish succeeds. A dead letter has no deduplication record, so it is processed
 // if it is sent back. A crash before the acknowledgement publishes a second copy; if both are
 // sent back, only one takes effect.

@@ -2,7 +2,45 @@
 // database exactly once, despite redeliveries and crashes.
 //
 // A [Runner] reads a [Source] and calls a [Handler] inside a transaction of an [Inbox]. The
-// transaction holds both the handler's changes and a deduplication record.
+// transaction holds both the handler's changes and a deduplication record. This program applies
+// each payment of a RabbitMQ queue once:
+//
+//	func book(ctx context.Context, tx pgx.Tx, p struct{ Account, Cents int64 }) error {
+//		return inbox.ExecOne(ctx, tx, `update accounts set balance = balance + $2 where id = $1`, p.Account, p.Cents)
+//	}
+//
+//	func main() {
+//		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//		defer stop()
+//		in, pool, err := inbox.Open(ctx, os.Getenv("DATABASE_URL"), inbox.Config{})
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		defer pool.Close()
+//		runner, err := consumer.New(consumer.Config[pgx.Tx]{
+//			Subscriber: "billing",
+//			Source:     rabbitmq.Queue(os.Getenv("AMQP_URL"), "payments"),
+//			Inbox:      in,
+//			Handler:    consumer.JSON(book),
+//		})
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		if err := runner.Run(ctx); err != nil {
+//			log.Fatal(err)
+//		}
+//	}
+//
+// Most services let [github.com/ackafter/ackafter.Open] create their runners, because it adds the
+// settings for production. They need only a few names of this package:
+//
+//   - [JSON], [Decode] and [Mux] turn your functions into a [Handler], and [MessageFrom] gives
+//     those functions the [Message].
+//   - [Permanent], [RetryAfter] and [Postpone] tell the runner what to do after an error.
+//   - [Config] has the settings, and [HeaderID] is the usual value for its MessageID.
+//
+// Without an app, also use [New], [RunAll] and [HealthHandler]. Most of the remaining names are for
+// adapter authors, and say so.
 //
 // # Message flow
 //
@@ -23,11 +61,11 @@
 //
 // After Config.Attempts, the message is "set aside": stored in the failed_messages table
 // together with its deduplication record, and acknowledged. It is retried from there after each
-// delay in Config.RetryLater. When no retry is left, it is set aside "for good" and requires
+// delay in Config.RetryLater. When no retry is left, it is set aside permanently and requires
 // operator action; Config.DeadLetter sends such messages to the broker instead. A message is
 // "settled" once it is processed, recognized as a duplicate, or set aside.
 //
-// A message is set aside for good at once if its error is marked [Permanent], it has no usable
+// A message is set aside permanently at once if its error is marked [Permanent], it has no usable
 // ID ([ErrNoID]), its ID belongs to a different message ([ErrMismatch]), or it exceeds
 // Config.MaxBodyBytes or Config.Horizon. Without a [FailureInbox] or a [DeadLetter], these
 // cases end the run with a [*MessageError], and other failures are retried forever.
@@ -78,9 +116,14 @@
 //	a broker      Source       Validator, Checker, HealthReporter, SystemNamer, RawCodec,
 //	                           TraitsReporter, StopListener
 //	              Stream       Releaser
+//	              Message.Raw  LogPositioner
 //	a database    Inbox        Validator, Checker, TransactionLimiter, SessionInbox, FailureInbox,
 //	                           OrderInbox, ClaimInbox, HorizonInbox, CrashInbox, DuplicateCounter
 //	              its Session  AgeSession
 //	              its Tx       BatchTx, AsideTx
 //	dead letters  DeadLetter   Validator, Checker, io.Closer
+//	a handler     Handler      Validator
+//
+// A Source that wraps another one keeps the optional interfaces of the inner source if it has the
+// method Unwrap() Source. A wrapper of an Inbox must embed the concrete type, such as *inbox.Inbox.
 package consumer

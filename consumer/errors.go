@@ -50,7 +50,7 @@ var ErrDrainTimeout = errors.New("handler was cut short by the shutdown (Config.
 var ErrMismatch = errors.New("another body has come under this id before; " +
 	"the producer reuses ids, or Config.Hash chooses something that changes from delivery to delivery (see HashContent)")
 
-// Permanent marks err so that the message is set aside for good without further attempts.
+// Permanent marks err so that the message is set aside permanently without further attempts.
 // It returns nil if err is nil.
 func Permanent(err error) error {
 	if err == nil {

@@ -27,7 +27,7 @@ func (f *fetcher) run(ctx context.Context, s *streamState) error {
 		ms, err := s.source.Next(ctx, capacity)
 		if len(ms) > capacity {
 			return f.supervisor.fail(fmt.Errorf("stream %s: Next returned %d messages, and %d was the limit: "+
-				"its source is broken; see brokers/brokertest", s.source.Name(), len(ms), capacity))
+				"its source violates the contract of consumer.Stream; test it with brokers/brokertest", s.source.Name(), len(ms), capacity))
 		}
 		tasks := make([]task, len(ms)) // one allocation for all tasks
 		ts := make([]*task, len(ms))

@@ -78,6 +78,8 @@ func CloudEventID(m *Message) (string, error) {
 }
 
 // LogPositioner is an optional interface for Message.Raw that [PositionID] uses.
+//
+// It is for adapter authors. A service does not need it.
 type LogPositioner interface {
 	// LogPosition returns a position that, unlike Message.Position, stays unique when the log
 	// is deleted and recreated. An error explains why there is none and what to use instead.

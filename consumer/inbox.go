@@ -59,6 +59,8 @@ func (v Verdict) String() string {
 
 // TransactionLimiter is an optional interface for an [Inbox] that supports a limited number of
 // concurrent transactions. It provides the default of Config.MaxTransactions.
+//
+// It is for adapter authors. A service does not need it.
 type TransactionLimiter interface {
 	MaxTransactions() int
 }
@@ -66,12 +68,16 @@ type TransactionLimiter interface {
 // SessionInbox is an optional interface for an [Inbox] that is faster if a worker keeps its
 // connection across transactions. The runner then never calls Inbox.Process, so a wrapper
 // that overrides Process must override Session too.
+//
+// It is for adapter authors. A service does not need it.
 type SessionInbox[Tx any] interface {
 	// Session returns a session that has not acquired a connection yet.
 	Session(subscriber string) Session[Tx]
 }
 
 // Session processes consecutive batches. It is used by one goroutine.
+//
+// It is for adapter authors. A service does not need it.
 type Session[Tx any] interface {
 	// Process is like Inbox.Process. If next is not nil, Process calls it before the commit,
 	// and may claim the returned messages in the same round trip. A following call for exactly
@@ -84,6 +90,8 @@ type Session[Tx any] interface {
 }
 
 // AgeSession is an optional interface for a [Session] that provides Settlement.Age.
+//
+// It is for adapter authors. A service does not need it.
 type AgeSession interface {
 	// DuplicateAge returns the time since the ID of m was first claimed. m was a duplicate in
 	// the last call of Process.
@@ -112,6 +120,8 @@ func (plainSession[Tx]) Close(context.Context) {}
 
 // BatchTx is an optional interface for an inbox's Tx. It lets the inbox attribute statements
 // to the messages of a batch, and queue them to be sent together.
+//
+// It is for adapter authors. A service does not need it.
 type BatchTx[Tx any] interface {
 	// For returns the transaction for the handler of m, and invalidates the previous result.
 	For(m *Message) Tx
@@ -124,6 +134,8 @@ type BatchTx[Tx any] interface {
 
 // AsideTx is an optional interface for a [BatchTx] that can set a message aside without
 // rolling back its batch.
+//
+// It is for adapter authors. A service does not need it.
 type AsideTx interface {
 	// SetAside stores f in the batch's transaction after the message's handler failed. Process
 	// then returns the verdict SetAside for it. If that handler used the transaction, SetAside
@@ -133,6 +145,8 @@ type AsideTx interface {
 
 // FailureInbox is an optional interface for an [Inbox] that can set messages aside. Without it
 // or a [DeadLetter], a failed message is retried forever, and a permanent failure ends the run.
+//
+// It is for adapter authors. A service does not need it.
 type FailureInbox[Tx any] interface {
 	// SetAside stores f and its deduplication record in one transaction, and returns SetAside
 	// after the commit. If the ID is already known, it stores nothing and returns Duplicate or
@@ -157,6 +171,8 @@ type FailureInbox[Tx any] interface {
 }
 
 // Disposition is what FailureInbox.RetryDue does with a message after a failed attempt.
+//
+// It is for adapter authors. A service does not need it.
 type Disposition uint8
 
 const (
@@ -170,6 +186,8 @@ const (
 )
 
 // OrderInbox is an optional interface for an [Inbox]. Config.KeepOrder requires it.
+//
+// It is for adapter authors. A service does not need it.
 type OrderInbox[Tx any] interface {
 	FailureInbox[Tx]
 	// Behind reports, in the transaction of the new message m, whether an earlier message with
@@ -179,6 +197,8 @@ type OrderInbox[Tx any] interface {
 
 // ClaimInbox is an optional interface for a [FailureInbox]. It lets an unidentified message be
 // retried under the ID that Config.MessageID now finds, so that a resent copy is a duplicate.
+//
+// It is for adapter authors. A service does not need it.
 type ClaimInbox[Tx any] interface {
 	// Claim records m as processed in tx, a transaction of RetryDue, and returns Processed. If
 	// m.ID is already known, it changes nothing and returns Duplicate or Mismatch. A copy that is
@@ -188,6 +208,8 @@ type ClaimInbox[Tx any] interface {
 
 // HorizonInbox is an optional interface for an [Inbox] whose old deduplication records are
 // deleted. It protects a runner with a Config.Horizon against deletions inside that horizon.
+//
+// It is for adapter authors. A service does not need it.
 type HorizonInbox[Tx any] interface {
 	// DeletedBefore returns the time up to which records may have been deleted, or the zero
 	// time if none were. The runner calls it in tx after the claim, and sets new messages
@@ -200,6 +222,8 @@ type HorizonInbox[Tx any] interface {
 // CrashInbox is an optional interface for an [Inbox] that counts attempts during which the
 // process died. Without it, a message that kills the process is redelivered for as long as the
 // broker allows. The runner uses it only for the first messages of a series of redeliveries.
+//
+// It is for adapter authors. A service does not need it.
 type CrashInbox interface {
 	// BeginAttempts stores a marker for each ID, and returns how many other runners have stored
 	// one without calling EndAttempts. If that count is positive, it stores the marker only if
@@ -212,6 +236,8 @@ type CrashInbox interface {
 
 // DuplicateCounter is an optional interface for an [Inbox] that counts duplicates in memory,
 // to avoid a write for each.
+//
+// It is for adapter authors. A service does not need it.
 type DuplicateCounter interface {
 	// StoreDuplicateCounts saves the counts since the last call. The runner calls it every 5 s
 	// and at shutdown, concurrently with other methods, with a timeout of at most 1 s.

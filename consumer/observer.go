@@ -42,6 +42,8 @@ type Outcome struct {
 }
 
 // Settlement is the outcome of one message.
+//
+// It is for adapter authors. A service does not need it.
 type Settlement struct {
 	Message *Message
 	// Verdict is Processed, Duplicate or SetAside. SetAside includes dead letters and mismatches.

@@ -159,6 +159,8 @@ type pausedTopicsKey struct{}
 
 // PausedTopics is for implementations of [FailureInbox]. Given the context of RetryDue, it
 // returns the topics whose messages should be skipped because of [Runner.Pause].
+//
+// It is for adapter authors. A service does not need it.
 func PausedTopics(ctx context.Context) []string {
 	topics, _ := ctx.Value(pausedTopicsKey{}).([]string)
 	return topics

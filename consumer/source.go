@@ -39,6 +39,8 @@ type Source interface {
 // io.EOF. serve then finishes its running messages, so Ack must keep working if the broker
 // allows it, or return an error. The stream ends when serve returns, and its unacknowledged
 // messages are redelivered to the next owner.
+//
+// It is for adapter authors. A service does not need it.
 type Stream interface {
 	// Name identifies the stream within its source in logs, such as "orders/3" or "queue orders".
 	Name() string
@@ -62,6 +64,8 @@ type Stream interface {
 // Releaser is an optional interface for a [Stream] that can return single messages to the
 // broker. A stopping runner releases unstarted messages, so that other processes need not wait
 // for its last handler.
+//
+// It is for adapter authors. A service does not need it.
 type Releaser interface {
 	// Release makes unacknowledged messages available for immediate redelivery. After an error,
 	// they are redelivered when the stream ends. It must be safe for concurrent use with Ack.
@@ -70,6 +74,8 @@ type Releaser interface {
 
 // Validator is an optional interface for a Source, Inbox, DeadLetter, Handler or BatchHandler.
 // [New] includes the result of Validate in its configuration errors.
+//
+// It is for adapter authors. A service does not need it.
 type Validator interface {
 	Validate() error
 }
@@ -89,11 +95,15 @@ func validateSource(v *validate.Errors, field string, s Source) {
 //
 // Check also configures: the inbox learns its table layout there, and several sources take their
 // limits or ID function from the Plan. A wrapper that has its own Check must call the inner one.
+//
+// It is for adapter authors. A service does not need it.
 type Checker interface {
 	Check(ctx context.Context, p Plan) error
 }
 
 // Plan describes a runner's configuration to a [Checker], with defaults applied.
+//
+// It is for adapter authors. A service does not need it.
 type Plan struct {
 	Subscriber string
 	// Transactions is the limit on concurrent transactions, or zero if the runner has none.
@@ -143,17 +153,23 @@ type Plan struct {
 
 // StopListener is an optional interface for a [Source]. [Runner.Run] calls Stopped with its
 // result just before it returns, even if it never called Source.Run. Stopped must not block.
+//
+// It is for adapter authors. A service does not need it.
 type StopListener interface {
 	Stopped(err error)
 }
 
 // TraitsReporter is an optional interface for a [Source]. Traits must be safe for concurrent use,
 // and always return the same value.
+//
+// It is for adapter authors. A service does not need it.
 type TraitsReporter interface {
 	Traits() Traits
 }
 
 // Traits describes how a [Source] differs from the usual one, which is the zero value.
+//
+// It is for adapter authors. A service does not need it.
 type Traits struct {
 	// RedeliveryUnknown means that the source cannot set Message.Redelivered. To detect a message
 	// that kills the process, the runner then records every attempt, at the cost of two more
@@ -183,12 +199,16 @@ func traitsOf(s Source) Traits {
 
 // HealthReporter is an optional interface for a [Source]. Health returns nil while the source is
 // connected, and otherwise what it waits for. It must be safe for concurrent use and not block.
+//
+// It is for adapter authors. A service does not need it.
 type HealthReporter interface {
 	Health() error
 }
 
 // SystemNamer is an optional interface for a [Source]. System returns the broker's value for
 // OpenTelemetry's messaging.system attribute, such as "rabbitmq" or "kafka".
+//
+// It is for adapter authors. A service does not need it.
 type SystemNamer interface {
 	System() string
 }
@@ -196,6 +216,8 @@ type SystemNamer interface {
 // RawCodec is an optional interface for a [Source] whose Message.Raw has data beyond the other
 // fields. It preserves Raw in failed_messages for retries and dead letters. Both methods must
 // be safe for concurrent use.
+//
+// It is for adapter authors. A service does not need it.
 type RawCodec interface {
 	// EncodeRaw returns the extra data of m.Raw as JSON without \u0000, or nil if there is none.
 	EncodeRaw(m *Message) (json.RawMessage, error)

@@ -124,7 +124,7 @@ func (s *streamState) release(ctx context.Context, ts []*task) {
 	ctx, cancel := context.WithTimeout(ctx, s.ackTimeout)
 	defer cancel()
 	if err := r.Release(ctx, ms...); err != nil {
-		s.log.DebugContext(ctx, "messages that were not begun come back only with the end of the stream", attrError, err)
+		s.log.DebugContext(ctx, "cannot release messages that have not begun; the broker redelivers them when the stream closes", attrError, err)
 	}
 }
 

@@ -43,7 +43,7 @@ func (s *supervisor) runError(ctx context.Context, sourceErr error) error {
 	return sourceErr
 }
 
-var errGoexit = errors.New("a handler, or another function of yours, ended its goroutine with runtime.Goexit; testing.T.FailNow does that")
+var errGoexit = errors.New("a handler or callback ended its goroutine with runtime.Goexit; testing.T.FailNow does that")
 
 // start runs work in group, and ends the run if user code calls runtime.Goexit.
 func (s *supervisor) start(group *sync.WaitGroup, work func()) {
@@ -70,6 +70,6 @@ func (s *supervisor) drain(name string, group *sync.WaitGroup, cancelWork contex
 	if service.Drain(done, func() { cancelWork(ErrDrainTimeout) }, s.drainTimeout, s.abandonTimeout) {
 		return nil
 	}
-	return s.fail(fmt.Errorf("%s: a handler, or another function of yours, did not return within %v after its context had ended "+
+	return s.fail(fmt.Errorf("%s: a handler or callback did not return within %v after its context had ended "+
 		"(Config.AbandonTimeout): its goroutine is abandoned; make it return when its context is done", name, s.abandonTimeout))
 }

@@ -159,7 +159,7 @@ func (w *worker[Tx]) handleContention(ctx context.Context, b *batch, err error) 
 		t.nextWarnAt = now.Add(contentionWarnAfter)
 	}
 	if now.Before(t.nextWarnAt) {
-		w.log.uncounted(ctx, t.m, "attempt lost to another transaction", err)
+		w.log.uncounted(ctx, t.m, "attempt conflicted with another transaction, and is not counted", err)
 	} else {
 		w.log.blocked(ctx, t.m, err)
 		t.nextWarnAt = now.Add(time.Minute)

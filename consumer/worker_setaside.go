@@ -9,7 +9,7 @@ import (
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
-// reject schedules t to be set aside for good without another attempt.
+// reject schedules t to be set aside permanently without another attempt.
 func (w *worker[Tx]) reject(t *task, reason Reason, err error) {
 	if !w.policy.canSetAside() {
 		_ = w.supervisor.failOn(t.m, err)

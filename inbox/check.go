@@ -148,7 +148,7 @@ func (s settings) validate(cfg Config, p consumer.Plan) error {
 	var errs []error
 	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf("inbox: "+format, args...)) }
 	if s.version < minServerVersion {
-		report("the server is PostgreSQL %d; 13 is the oldest that works", s.version/10000)
+		report("the server is PostgreSQL %d; the oldest supported version is 13", s.version/10000)
 	}
 	if s.encoding != "UTF8" {
 		report("the database's encoding is %s, and message ids are UTF-8: use a database with encoding UTF8", s.encoding)
@@ -215,7 +215,7 @@ func (s settings) warn(p consumer.Plan) {
 		}
 	}
 	if s.pooler && s.prepares {
-		p.Warn("a pooler stands in front of the server, and pgx keeps prepared statements: if it pools transactions " +
+		p.Warn("the connection goes through a pooler, and pgx uses prepared statements: if the pooler cannot support them " +
 			"(PgBouncer before 1.21, or with max_prepared_statements = 0), set default_query_exec_mode=exec")
 	}
 }

@@ -75,7 +75,7 @@ func (c Config) validate(pool *pgxpool.Pool) error {
 	switch c.Isolation {
 	case pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable:
 	default:
-		v.Add("Isolation", "%q is none of PostgreSQL's", c.Isolation)
+		v.Add("Isolation", "%q is not an isolation level of PostgreSQL", c.Isolation)
 	}
 	v.NotNegative("LockTimeout", int64(c.LockTimeout))
 	if c.ClaimTimeout <= c.LockTimeout {

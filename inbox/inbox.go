@@ -76,7 +76,7 @@ func NewWithConfig(pool *pgxpool.Pool, cfg Config) (*Inbox, error) {
 // Validate returns an error for the zero Inbox and for one that [New] created with a nil pool.
 func (in *Inbox) Validate() error {
 	if in.pool == nil && in.invalid == nil {
-		return errors.New("inbox: make it with New or NewWithConfig")
+		return errors.New("inbox: create the Inbox with New or NewWithConfig")
 	}
 	return in.invalid
 }

@@ -28,7 +28,7 @@ import (
 
 var (
 	// ErrNoPolicy is returned if Config.Keep is zero and no retention period is recorded.
-	ErrNoPolicy = pgerr.NewConfigError("no time to keep rows is recorded yet: set Config.Keep")
+	ErrNoPolicy = pgerr.NewConfigError("no retention period is recorded yet: set Config.Keep")
 
 	// ErrHorizon is wrapped by the startup error of a cleaner or worker if deduplication records are not kept
 	// longer than consumer.Config.Horizon.
@@ -164,7 +164,7 @@ func wrapError(err error) error {
 	case err == nil:
 		return nil
 	case pgerr.Is(err, pgerr.InsufficientPrivilege):
-		return fmt.Errorf("retention: %w: give the role the grants of docs/retention.md", err)
+		return fmt.Errorf("retention: %w: grant the role the privileges listed in docs/retention.md", err)
 	}
 	return fmt.Errorf("retention: %w", pgtx.WithRemedy(err, "", nil))
 }

@@ -22,16 +22,30 @@ import (
 // The third payment comes from the program of the outbox's page.
 func TestREADMEProgramAppliesPaymentsOnce(t *testing.T) {
 	t.Parallel()
-	requireWorkerAppliesPaymentsOnce(t, "README.md")
+	requireWorkerAppliesPaymentsOnce(t, firstProgram(t, "README.md"))
 }
 
 func TestProgramWithoutTheAppAppliesPaymentsOnce(t *testing.T) {
 	t.Parallel()
-	requireWorkerAppliesPaymentsOnce(t, "docs/packages.md")
+	requireWorkerAppliesPaymentsOnce(t, firstProgram(t, "docs/packages.md"))
 }
 
-// requireWorkerAppliesPaymentsOnce runs the first program of workerPage.
-func requireWorkerAppliesPaymentsOnce(t *testing.T, workerPage string) {
+func TestProgramOfPackageConsumerAppliesPaymentsOnce(t *testing.T) {
+	t.Parallel()
+	const header = `package main
+import ("context"; "log"; "os"; "os/signal"; "syscall"; "github.com/jackc/pgx/v5"
+"github.com/ackafter/ackafter/brokers/rabbitmq"; "github.com/ackafter/ackafter/consumer"; "github.com/ackafter/ackafter/inbox")
+`
+	program := regexp.MustCompile(`(?s)//\tfunc book.*?\n//\t}\n//\n// `).FindString(page(t, "consumer/doc.go"))
+	requireWorkerAppliesPaymentsOnce(t, header+regexp.MustCompile(`(?m)^//`).ReplaceAllString(program, ""))
+}
+
+// firstProgram returns the first block of Go on a page.
+func firstProgram(t *testing.T, path string) string {
+	return regexp.MustCompile("(?s)```go\n(.*?)```").FindStringSubmatch(page(t, path))[1]
+}
+
+func requireWorkerAppliesPaymentsOnce(t *testing.T, workerProgram string) {
 	database := exampletest.Database(t, pgtest.URL(t))
 	db := pgtest.DB{Pool: pgtest.Pool(t, database)}
 	defer db.Close()
@@ -45,10 +59,7 @@ func requireWorkerAppliesPaymentsOnce(t *testing.T, workerPage string) {
 
 	// tools/check-install names a module outside the checkout, which has installed the library.
 	module := cmp.Or(os.Getenv("ACKAFTER_README_MODULE"), root)
-	start := func(page string) *script {
-		text, err := os.ReadFile(filepath.Join(root, page))
-		require.NoError(t, err)
-		program := regexp.MustCompile("(?s)```go\n(.*?)```").FindStringSubmatch(string(text))[1]
+	start := func(program string) *script {
 		file := filepath.Join(t.TempDir(), "main.go")
 		require.NoError(t, os.WriteFile(file, []byte(strings.Replace(program, "payments", queue, 1)), 0o600))
 		return shell{t, module}.run(`go run "$FILE"`, "FILE="+file, "DATABASE_URL="+database, "AMQP_URL="+amqpURL)
@@ -56,8 +67,8 @@ func requireWorkerAppliesPaymentsOnce(t *testing.T, workerPage string) {
 	done := func() bool {
 		return booked(t, database) && db.Int(t, "select count(*) from ackafter.processed_messages") == 3
 	}
-	worker := start(workerPage)
-	start("docs/outbox.md").interruptOnce(done)
+	worker := start(workerProgram)
+	start(firstProgram(t, "docs/outbox.md")).interruptOnce(done)
 	worker.interruptOnce(done)
 
 	require.Equal(t, 750, db.Int(t, "select balance from public.accounts"))
