@@ -75,6 +75,8 @@ func InSavepoint(ctx context.Context, tx pgx.Tx, apply func(ctx context.Context,
 // If held is true, the caller ends the transaction and releases conn. It may commit if err is nil and
 // the transaction ID is unchanged, which rules out a hidden COMMIT AND CHAIN. If held is false or
 // apply panics, the transaction is rolled back and conn must not be used again.
+//
+// Deprecated: No other package needs it any more. Use [Once] in a transaction of your own, or package idempotency.
 func Lend(ctx context.Context, in *Inbox, conn *pgxpool.Conn,
 	apply func(ctx context.Context, tx pgx.Tx) error) (held bool, err error) {
 	res, err := txguard.Lend(ctx, in.guardConfig(), conn, apply)
