@@ -48,7 +48,7 @@ func (r *Runner[Tx]) sample() heartbeat.Sample {
 		Failed:        outcomes.failed.Load(),
 		Unstored:      len(h.Unstored),
 		FallingBehind: h.FallingBehind,
-		Lag:           lagOf(r.cfg.Source),
+		Lag:           r.monitor.source.lag(),
 	}
 	for _, stream := range h.Streams {
 		s.Streams = append(s.Streams, stream.Name)
@@ -64,6 +64,17 @@ func (r *Runner[Tx]) sample() heartbeat.Sample {
 	return s
 }
 
+// lag returns nil if neither the source nor one that it wraps knows its lag.
+func (v *sourceView) lag() *heartbeat.Lag {
+	lag := lagOf(v.source)
+	for _, announced := range v.announced() {
+		if inner, ok := announced.(Source); ok && lag == nil {
+			lag = lagOf(inner)
+		}
+	}
+	return lag
+}
+
 // lagOf returns nil if the source does not know its lag.
 func lagOf(source Source) *heartbeat.Lag {
 	if partitions, ok := optional[partitionLagReporter](source); ok {
@@ -72,8 +83,8 @@ func lagOf(source Source) *heartbeat.Lag {
 		return &total
 	}
 	if queue, ok := optional[backlogReporter](source); ok {
-		if messages, known := queue.Backlog(); known {
-			return &heartbeat.Lag{Messages: messages, Shared: true}
+		if ready, unacknowledged, known := queue.Backlog(); known {
+			return &heartbeat.Lag{Messages: ready + unacknowledged, Shared: true, Own: unacknowledged}
 		}
 	}
 	return nil

@@ -82,5 +82,5 @@ type partitionLagReporter interface {
 
 // backlogReporter is a Source whose runners share one queue, as in RabbitMQ.
 type backlogReporter interface {
-	Backlog() (messages int64, known bool)
+	Backlog() (ready, unacknowledged int64, known bool)
 }

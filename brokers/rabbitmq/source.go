@@ -25,6 +25,7 @@ type Source struct {
 	configErr error
 	running   atomic.Bool
 	tracker   *healthTracker
+	backlog   backlogCounter
 
 	// From the runner's plan; zero until Check is called.
 	workers   atomic.Int64
@@ -142,7 +143,7 @@ func (s *Source) consume(ctx context.Context, calls *serveCalls) error {
 			s.dialer.avoid(l.node)
 			backoff.Lasted(time.Since(began))
 			if end.unsubscribed {
-				awaitEnd(ctx, end.wait)
+				s.awaitEnd(ctx, end.wait)
 				continue
 			}
 			err = lost
@@ -201,6 +202,9 @@ func (s *Source) runStream(ctx context.Context, l *connection, c Config, limit t
 		defer close(written)
 		st.writeAcks()
 	}()
+	var counting sync.WaitGroup
+	counting.Go(func() { s.backlog.watch(ctx, l, c.Queue, st) })
+	defer counting.Wait()
 	served := calls.start(ctx, st)
 	overlap := false
 

@@ -23,6 +23,8 @@ const (
 	maxProbeTime = 24 * time.Hour
 )
 
+const argExpires = "x-expires"
+
 // mustStayUnsubscribed reports whether receiving the messages of st again during w would bring
 // them closer to a delivery limit. declared holds the queue's arguments, if they are known.
 //
@@ -31,6 +33,9 @@ const (
 // messages that can be processed.
 func (s *Source) mustStayUnsubscribed(w *sourcelink.Wait, st *stream, declared amqp.Table) bool {
 	if w == nil {
+		return false
+	}
+	if declared[argExpires] != nil { // the broker deletes the whole queue if it has no consumer
 		return false
 	}
 	if d := s.config.Declare; d != nil && d.DeliveryLimit < 0 && st.monitor.limit == noDeliveryLimit {
@@ -80,8 +85,13 @@ func (s *Source) keepProbing(ctx context.Context, st *stream, served <-chan stru
 }
 
 // awaitEnd blocks until w, which may be nil, is over or ctx is canceled.
-func awaitEnd(ctx context.Context, w *sourcelink.Wait) {
+func (s *Source) awaitEnd(ctx context.Context, w *sourcelink.Wait) {
+	nextCount := time.Now().Add(backlogInterval)
 	for w != nil && !w.Over() {
+		if s.backlog.wanted.Load() && time.Now().After(nextCount) {
+			s.countUnsubscribed(ctx)
+			nextCount = time.Now().Add(idleBacklogInterval)
+		}
 		if !syncutil.Sleep(ctx, waitPoll) {
 			return
 		}

@@ -90,6 +90,10 @@ func (c *checker) queue(ctx context.Context, name string) error {
 		c.addf(Note, "the queue has only one replica, so a node failure can lose confirmed messages: add two with rabbitmq-queues grow")
 	}
 	c.checkAckTimeout(q)
+	if expires := milliseconds(q.limit("expires", -1)); expires != unlimited {
+		c.addf(Note, "the broker deletes the queue and its messages after %s without a consumer, which a long pause or outage can cause: "+
+			"remove x-expires, or the policy's expires", operator.Span(expires))
+	}
 	if ttl := milliseconds(q.limit("message-ttl", -1)); ttl != unlimited {
 		c.compareRetention(ttl)
 	} else if c.Keep > 0 && (c.Horizon == 0 || c.Horizon >= c.Keep) {
