@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -15,17 +16,51 @@ func TestOverviewOfALargeService(t *testing.T) {
 	s := openSite(t)
 	s.MustExec(t, `alter table %s.failed_messages disable trigger all;
 insert into %s.workers (subscriber_id, id, kind, host, pid, version, state, seen_at, report)
-select 'billing', i, 'runner', '<script>', i, '', 'running', now() + interval '1 h', '{"state": "running"}' from generate_series(1, 1000) i`)
-	s.MustExec(t, `insert into %s.failed_messages (subscriber_id, message_id, reason, error, error_signature, attempts,
-	message_type, topic, header_keys, header_values, position)
-select 'billing', i, 'failed', 'no', 'no', 3, '', '', '{}', '{}', '' from generate_series(1, $1::int) i`, testmain.Size(51_000, 1_000_000))
+select 'billing', i, 'runner', 'billing-' || md5(i::text), i, 'v1.4.2', 'running', now() + interval '1 h',
+	'{"state": "running", "streams": ["payments/1", "payments/2"], "stream_count": 2, "handled": 1000, "rate": 12.5, "lag": {"messages": 3}}'
+from generate_series(1, 1000) i`)
+	s.MustExec(t, `insert into %s.failed_messages (subscriber_id, message_id, reason, error, error_signature, attempts, failed_at,
+	message_key, body, message_type, topic, header_keys, header_values, position)
+select 'billing', i, 'failed', 'error ' || mod(i, 7), 'error ' || mod(i, 7), 3, now() - ($1::int - i) * interval '10 ms',
+	int4send(i), convert_to(repeat('x', 200), 'UTF8'), '', '', '{}', '{}', ''
+from generate_series(1, $1::int) i`, testmain.Size(51_000, 1_000_000))
 	s.MustExec(t, "analyze %s.failed_messages")
-	began := time.Now()
-	page := s.get(200, "overview")
-	t.Log("the overview took", time.Since(began))
+	requireFast := func(path string) (page string) {
+		fastest := time.Hour
+		for range testmain.Size(1, 5) {
+			began := time.Now()
+			page = s.get(200, path)
+			fastest = min(fastest, time.Since(began))
+		}
+		t.Log(path, "took", fastest)
+		if testmain.Full() { // other runs share the machine
+			assert.Less(t, fastest, time.Second, path)
+		}
+		return page
+	}
+
+	page := requireFast("overview")
 	require.Contains(t, page, ">1,000</a>")
 	require.Contains(t, page, "only the newest 50,000")
-	require.NotContains(t, s.get(200, "workers"), "<script")
+	requireFast("workers")
+
+	s.MustExec(t, `insert into %s.failed_messages (subscriber_id, message_id, reason, error, attempts, message_key, message_type, topic, header_keys, header_values, position)
+select 'billing', 'later-' || i, 'behind', '', 0, int4send(1 + mod(i, 2000)), '', '', '{}', '{}', '' from generate_series(1, $1::int) i`, testmain.Size(100, 100_000))
+	s.MustExec(t, "analyze %s.failed_messages")
+	require.Contains(t, requireFast("overview?subscriber=billing"), "blocked")
+}
+
+func TestHostsAndReasonsStayText(t *testing.T) {
+	s := openSite(t)
+	s.MustExec(t, `with worker as (insert into %s.workers (subscriber_id, id, kind, host, pid, version, state, seen_at, report)
+	values ('billing', 'a', 'runner', $1::text, 7, $1, 'paused', now() + interval '1 h', jsonb_build_object('state', 'paused',
+		'state_seconds', 60, 'reason', $1, 'streams', array[$1], 'hung', jsonb_build_object('message_id', $1, 'seconds', 60))))
+insert into %s.pauses (subscriber_id, topic, reason, actor) values ('billing', $1, $1, $1)`, operatortest.Markup+operatortest.Controls)
+	for _, path := range []string{"", "overview", "workers", "resume?subscriber=billing"} {
+		page := s.get(200, path)
+		require.Contains(t, page, "&lt;script&gt;", path)
+		require.NotRegexp(t, "<script|<img|\u202e", page, path)
+	}
 }
 
 func TestBlockedMessagesAreCountedUnderTheirCause(t *testing.T) {

@@ -18,6 +18,7 @@ const (
 type history struct {
 	points   []point  // oldest first
 	activity Activity // not yet stored
+	hung     *Call    // of the latest report
 }
 
 type point struct {
@@ -30,13 +31,16 @@ type point struct {
 // add records s, and returns its report.
 func (h *history) add(now time.Time, s Sample) Report {
 	latest := point{at: now, handled: s.Handled, failed: s.Failed, lag: s.Lag, streams: s.StreamCount}
+	previous := latest
 	if len(h.points) > 0 {
-		h.accumulate(h.points[len(h.points)-1], latest)
+		previous = h.points[len(h.points)-1]
 	}
+	h.accumulate(previous, latest)
+	h.trackHung(s, latest.handled > previous.handled)
 	h.points = slices.DeleteFunc(h.points, func(p point) bool { return now.Sub(p.at) > maxHistory })
 	h.points = append(h.points, latest)
 
-	r := Report{Sample: s, LagGrowth: h.lagGrowth(now)}
+	r := Report{Sample: s, LagGrowth: h.lagGrowth(now), Hung: h.hung}
 	i := h.indexAt(now.Add(-rateWindow))
 	if elapsed := now.Sub(h.points[i].at); elapsed >= time.Second {
 		r.Rate = float64(s.Handled-h.points[i].handled) / elapsed.Seconds()
@@ -46,6 +50,18 @@ func (h *history) add(now time.Time, s Sample) Report {
 		r.RecentFailed = s.Failed - h.points[i].failed
 	}
 	return r
+}
+
+// trackHung updates h.hung. A handler that times out on every attempt would otherwise look healthy
+// for the first two thirds of each.
+func (h *history) trackHung(s Sample, progressed bool) {
+	idle := s.Longest == nil && s.Retrying == 0
+	switch {
+	case s.Longest.isHung():
+		h.hung = s.Longest
+	case progressed || idle:
+		h.hung = nil
+	}
 }
 
 func (h *history) accumulate(previous, latest point) {

@@ -87,6 +87,8 @@ type Lag struct {
 	Messages int64 `json:"messages"`
 	// Shared is set if all workers report the same queue, so that their values must not be added.
 	Shared bool `json:"shared,omitempty"`
+	// Own is the part of a shared lag that was delivered to this worker, and that no other reports.
+	Own int64 `json:"own,omitempty"`
 }
 
 // Call is a running call into user code.
@@ -94,6 +96,16 @@ type Call struct {
 	MessageID      string  `json:"message_id"`
 	Seconds        float64 `json:"seconds"`
 	TimeoutSeconds float64 `json:"timeout_seconds"`
+}
+
+// A call is hung after this share of its timeout, but not before minHung.
+const (
+	hungShare = 2.0 / 3
+	minHung   = 10 * time.Second
+)
+
+func (c *Call) isHung() bool {
+	return c != nil && c.Seconds >= max(hungShare*c.TimeoutSeconds, minHung.Seconds())
 }
 
 // Report is one heartbeat: a Sample, and what follows from the earlier ones.
@@ -107,6 +119,9 @@ type Report struct {
 	// LagGrowth is the change of the lag per second. It is zero unless the lag has moved in one
 	// direction throughout the last trendWindow.
 	LagGrowth float64 `json:"lag_growth,omitempty"`
+	// Hung is the call that has used most of its timeout, if any. It stays set after that call has timed
+	// out, while the worker keeps trying and has not handled a message since.
+	Hung *Call `json:"hung,omitempty"`
 	// Obeys lists the Pause.Topic of each pause that the worker has applied.
 	Obeys []string `json:"obeys,omitempty"`
 }

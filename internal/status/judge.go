@@ -71,9 +71,6 @@ const (
 	grace = 20 * time.Second
 	// lostFor is how long a crash is reported.
 	lostFor = 10 * time.Minute
-	// A handler is hung after this share of its timeout, but not before minHung.
-	hungShare = 2.0 / 3
-	minHung   = 10 * time.Second
 
 	maxFailureRatio = 0.5
 	minFailures     = 10
@@ -268,9 +265,8 @@ func (j *subscriberJudge) lostWorkers() {
 	j.add(level, WorkerLost, text, "Look for an out-of-memory kill, a panic or a failed node.")
 }
 
-func isHung(w Worker) bool {
-	return w.Longest != nil && w.Longest.Seconds >= max(hungShare*w.Longest.TimeoutSeconds, minHung.Seconds())
-}
+// isHung ignores a paused worker's earlier call, which it will not repeat for now.
+func isHung(w Worker) bool { return w.Hung != nil && (w.Longest != nil || !w.Obeying("")) }
 
 func (j *subscriberJudge) hungHandlers() {
 	hung := slices.DeleteFunc(j.alive(), func(w Worker) bool { return !isHung(w) })
@@ -281,8 +277,9 @@ func (j *subscriberJudge) hungHandlers() {
 	if j.IsDestination() {
 		call = "publisher"
 	}
-	worst := slices.MaxFunc(hung, func(a, b Worker) int { return cmp.Compare(a.Longest.Seconds, b.Longest.Seconds) })
-	text := fmt.Sprintf("a %s is hung on %s: it has been running for %s", call, worst.Process(), worst.Busy())
+	worst := slices.MaxFunc(hung, func(a, b Worker) int { return cmp.Compare(a.Hung.Seconds, b.Hung.Seconds) })
+	text := fmt.Sprintf("a %s is hung on %s: a call for %.100q has not returned within %s",
+		call, worst.Process(), worst.Hung.MessageID, Span(seconds(worst.Hung.Seconds)))
 	j.add(Critical, HandlerHung, text+j.others(len(hung)), "Check what it calls. `kill -QUIT` prints the stacks and ends the process.")
 }
 

@@ -70,7 +70,8 @@ func (s *Subscriber) addUpWorkers() {
 			s.LagGrowth += w.LagGrowth
 			continue
 		}
-		sharedLag = max(sharedLag, w.Lag.Messages)
+		ownLag += w.Lag.Own
+		sharedLag = max(sharedLag, w.Lag.Messages-w.Lag.Own)
 		if sharedGrowth == 0 { // a worker that has just started knows no trend
 			sharedGrowth = w.LagGrowth
 		}

@@ -216,14 +216,21 @@ func reportArgs(b heartbeat.Beat) [][]byte {
 	for _, name := range b.Report.Streams {
 		r.Streams = append(r.Streams, storable(name))
 	}
-	if r.Longest != nil {
-		call := *r.Longest
-		call.MessageID = storable(call.MessageID)
-		r.Longest = &call
-	}
+	r.Longest = storableCall(r.Longest)
+	r.Hung = storableCall(r.Hung)
+	r.FallingBehind = storable(r.FallingBehind)
 	report, _ := json.Marshal(r) // cannot fail: its numbers are finite
 	id := b.Identity
 	return texts(id.Subscriber, id.ID, string(id.Kind), storable(id.Host), strconv.Itoa(id.PID), storable(id.Version), r.State, string(report))
+}
+
+func storableCall(c *heartbeat.Call) *heartbeat.Call {
+	if c == nil {
+		return nil
+	}
+	call := *c
+	call.MessageID = storable(call.MessageID)
+	return &call
 }
 
 func storable(text string) string {

@@ -2,6 +2,7 @@ package workertable
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 func beat(id, state string) heartbeat.Beat {
@@ -174,4 +176,28 @@ func TestThroughPgBouncer(t *testing.T) {
 	var timeout string
 	require.NoError(t, pool.QueryRow(t.Context(), "show lock_timeout", pgx.QueryExecModeExec).Scan(&timeout))
 	require.Equal(t, "0", timeout, "the settings end with the heartbeat's transaction")
+}
+
+// Heartbeats replace their rows in place, so the table stays small even if vacuum does not run.
+func TestTableDoesNotGrowWithHeartbeats(t *testing.T) {
+	t.Parallel()
+	// On the shared server, another test's transaction would delay the reuse of space.
+	server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), servers.PostgreSQLConfig{})
+	servers.Require(t, err)
+	t.Cleanup(func() { require.NoError(t, server.Close()) })
+	db := pgtest.On(t, server.URL())
+	workers := testmain.Size(100, 1000)
+	db.MustExec(t, "alter table %s.workers set (autovacuum_enabled = false)")
+	s := New(db.Pool, db.Schema)
+	sizeAfter := func(rounds int) int {
+		for i := range rounds * workers {
+			mustExchange(t, s, beat(strconv.Itoa(i%workers), "running"))
+		}
+		return db.Int(t, "select pg_total_relation_size('%s.workers')")
+	}
+	early := sizeAfter(3)
+	late := sizeAfter(12)
+	t.Logf("%d KiB after 3 heartbeats of each worker, %d KiB after 15", early>>10, late>>10)
+	require.LessOrEqual(t, late, early+early/10)
+	require.Equal(t, workers, db.Int(t, "select count(*) from %s.workers"))
 }

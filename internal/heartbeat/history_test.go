@@ -1,0 +1,44 @@
+package heartbeat
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// replay adds one sample per Interval, and returns the last report.
+func replay(samples ...Sample) (last Report) {
+	var h history
+	start := time.Now()
+	for i, s := range samples {
+		last = h.add(start.Add(time.Duration(i)*Interval), s)
+	}
+	return last
+}
+
+func TestHandlerStaysHungAcrossItsTimeouts(t *testing.T) {
+	t.Parallel()
+	running := func(seconds float64) Sample { return Sample{Longest: &Call{Seconds: seconds, TimeoutSeconds: 30}} }
+	require.Nil(t, replay(running(19)).Hung)
+	require.NotNil(t, replay(running(29), Sample{Retrying: 1}, running(1)).Hung)
+	require.Nil(t, replay(running(29), Sample{}).Hung, "the message was set aside")
+
+	recovered := running(1)
+	recovered.Handled = 1
+	require.Nil(t, replay(running(29), recovered).Hung)
+}
+
+func TestOnlyASustainedChangeOfTheLagIsATrend(t *testing.T) {
+	t.Parallel()
+	growth := func(lags ...int64) float64 {
+		var samples []Sample
+		for _, lag := range lags {
+			samples = append(samples, Sample{Lag: &Lag{Messages: lag}})
+		}
+		return replay(samples...).LagGrowth
+	}
+	require.InDelta(t, 50, growth(0, 100, 200, 300, 400, 500, 600, 700, 800), 0.1)
+	require.Zero(t, growth(0, 100, 200, 300), "too short")
+	require.Zero(t, growth(0, 0, 0, 0, 0, 0, 9000, 8000, 7000), "a burst")
+}
