@@ -162,7 +162,10 @@ func (c *Control) find(ctx context.Context, t Target, note string) (*status.Subs
 	if len(note) > maxTextBytes || !pgtext.Valid(note) {
 		return nil, fmt.Errorf("workers: %w: the reason must be at most %d bytes of UTF-8 without NUL", ErrInvalid, maxTextBytes)
 	}
-	if err := migrations.CheckFeature(ctx, c.pool, c.schema, migrations.Workers); err != nil {
+	err := pgtx.WithConn(ctx, c.pool, func(conn *pgxpool.Conn) error {
+		return migrations.CheckFeature(ctx, conn, c.schema, migrations.Workers)
+	})
+	if err != nil {
 		return nil, fmt.Errorf("workers: %w", err)
 	}
 	s, err := status.ReadWorkers(ctx, c.pool, c.schema)

@@ -9,15 +9,24 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/fleet"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/runtest"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/workers"
 )
+
+func TestMain(m *testing.M) {
+	fleet.Main(nil)
+	testmain.Need("DATABASE_URL", "AMQP_URL", "KAFKA_BROKERS")
+	goleak.VerifyTestMain(m)
+}
 
 func must[T any](v T, err error) T {
 	if err != nil {

@@ -305,7 +305,7 @@ func TestEveryPackageThatUsesAPoolHasARow(t *testing.T) {
 		if strings.Contains(path, "/internal/") || strings.HasSuffix(path, "test") { // test kits create their own pools
 			continue
 		}
-		if path+"/" == module || path == module+"workers" { // the app only connects the others, and workers has no row yet
+		if path+"/" == module { // the app only connects the others
 			continue
 		}
 		assert.True(t, slices.ContainsFunc(subjects, func(s subject) bool { return module+strings.Fields(s.name)[0] == path }), path)

@@ -26,6 +26,7 @@ import (
 	"github.com/ackafter/ackafter/steps"
 	"github.com/ackafter/ackafter/ui"
 	"github.com/ackafter/ackafter/webhook"
+	"github.com/ackafter/ackafter/workers"
 )
 
 // subject describes one way in which a package uses PostgreSQL.
@@ -102,6 +103,7 @@ var subjects = []subject{
 		}},
 	{name: "failures", table: "failed_messages", privilege: "delete", open: openFailures, invalid: nilPool(failures.New)},
 	{name: "ui", table: "failed_messages", privilege: "delete", userCode: true, open: openUI, invalid: nilPool(ui.New)},
+	{name: "workers", table: "pauses", privilege: "insert", open: openWorkers, invalid: nilPool(workers.New)},
 	{name: "migrations", table: "features", privilege: "select", open: openMigrations,
 		invalid: func(*pgxpool.Pool) map[string]error {
 			ctx, pool := context.Background(), (*pgxpool.Pool)(nil)
@@ -282,6 +284,19 @@ func openFailures(f *fixture) instance {
 	store, err := failures.New(f.pool, failures.Config{Schema: f.schema})
 	require.NoError(f.t, err)
 	return discarding(f, func(ctx context.Context, id string) error { return store.Discard(ctx, "failing", id, "obsolete") })
+}
+
+// openWorkers returns an instance whose unit of work is to pause a topic.
+func openWorkers(f *fixture) instance {
+	control, err := workers.New(f.pool, workers.Config{Schema: f.schema})
+	require.NoError(f.t, err)
+	return instance{
+		seed: func(id string) { f.exec("insert into %s.processed_messages values ('pausing', $1)", id) },
+		submit: func(ctx context.Context, id string) error {
+			return control.Pause(ctx, workers.Target{Subscriber: "pausing", Topic: id}, "maintenance")
+		},
+		done: f.holds("exists (select from %s.pauses where topic = $1)"),
+	}
 }
 
 func openUI(f *fixture) instance {

@@ -31,7 +31,7 @@ const (
 // RabbitMQConfig configures a private RabbitMQ server. The zero value is ready to use.
 type RabbitMQConfig struct {
 	// ConsumerTimeout is how long a consumer may leave a delivery without an
-	// acknowledgement; the broker checks it about once a minute. Zero means
+	// acknowledgement; the broker checks it at least once a minute. Zero means
 	// RabbitMQ's default of 30 minutes.
 	ConsumerTimeout time.Duration
 	// Settings are added to rabbitmq.conf.

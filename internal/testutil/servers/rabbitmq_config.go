@@ -49,7 +49,7 @@ func (r *RabbitMQ) writeFiles() error {
 	}
 	for name, content := range map[string]string{
 		"rabbitmq-env.conf": "",
-		"advanced.config":   "[].\n",
+		"advanced.config":   r.advancedConfiguration(),
 		"enabled_plugins":   "[" + strings.Join(r.config.Plugins, ",") + "].\n",
 		"rabbitmq.conf":     r.configuration(),
 	} {
@@ -68,6 +68,15 @@ func (r *RabbitMQ) writeFiles() error {
 		return fmt.Errorf("check the Erlang cookie: %w", err)
 	}
 	return nil
+}
+
+// advancedConfiguration makes the broker check a short consumer timeout often enough.
+func (r *RabbitMQ) advancedConfiguration() string {
+	timeout := r.config.ConsumerTimeout
+	if timeout == 0 || timeout >= time.Minute {
+		return "[].\n"
+	}
+	return fmt.Sprintf("[{rabbit, [{channel_tick_interval, %d}]}].\n", (timeout / 4).Milliseconds())
 }
 
 func (r *RabbitMQ) configuration() string {

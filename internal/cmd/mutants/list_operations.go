@@ -1,0 +1,20 @@
+package main
+
+var operationsMutants = []mutant{
+	{"rewind: a checkpoint that the log no longer has is not reported", "internal/checkpoint/start.go",
+		"if err != nil || first <= to || to == a.Committed {", "if first >= 0 || err != nil {", "./brokers/kafka", "TestRewind$/CheckpointIsDeleted"},
+	{"rewind: a mark that an offset reset has kept is trusted", "internal/checkpoint/start.go",
+		"marked && m.offset == a.Committed && ", "marked && ", "./brokers/kafka", "TestRewind$/OperatorReset"},
+	{"rewind: a renamed subscriber reads the topic again", "internal/checkpoint/start.go",
+		" && m.owner == ownerOf(k.guard.Subscriber, a.Partition)", "", "./brokers/kafka", "TestRewind$/RenamedSubscriber"},
+	{"rewind: old work is repeated without confirmation", "internal/checkpoint/start.go",
+		"if age <= limit {", "if age >= 0 {", "./brokers/kafka", "TestRewind$/OldWorkWaits"},
+	{"rewind: an idle partition does not notice a restore", "internal/checkpoint/keeper.go",
+		" || got.Offset < want.Offset {", " {", "./brokers/kafka", "TestRewind$/RestoreWhileRunning"},
+	{"pause: a restarted worker begins before it has read the pauses", "internal/heartbeat/heartbeat.go",
+		"attempt <= startAttempts;", "attempt < 0;", "./workers", "TestPauseSurvivesARestart"},
+	{"pause: the source leaves a queue that expires", "brokers/rabbitmq/source_wait.go",
+		"if declared[argExpires] != nil {", "if false {", "./brokers/rabbitmq", "StaysSubscribedToAQueueThatExpires"},
+	{"status: a handler is healthy again after each timeout", "internal/heartbeat/history.go",
+		"case progressed || idle:", "case progressed || idle || true:", "./internal/heartbeat", "TestHandlerStaysHung"},
+}
