@@ -13,8 +13,8 @@ import (
 )
 
 // InstrumentApp sets app.Telemetry, so that every part of the app gets the spans and metrics of
-// [Instrument], [NewObserver], [WatchHealth], [WatchLag] and [WatchTables]. Call it before
-// [ackafter.Open]. It returns an error if app is nil or an instrument cannot be created.
+// [Instrument], [NewObserver], [WatchHealth], [WatchLag], [WatchTables] and [WatchStatus]. Call it
+// before [ackafter.Open]. It returns an error if app is nil or an instrument cannot be created.
 func InstrumentApp(app *ackafter.Config, cfg Config) error {
 	if app == nil {
 		return errors.New("otel: InstrumentApp needs a pointer to an ackafter.Config")
@@ -39,10 +39,27 @@ func InstrumentApp(app *ackafter.Config, cfg Config) error {
 			return unregisterer(WatchHealth(cfg.MeterProvider, name, health))
 		},
 		Tables: func(pool *pgxpool.Pool, schema string) (func(), error) {
-			return unregisterer(WatchTables(cfg.MeterProvider, pool, TablesConfig{Schema: schema}))
+			return watchSchema(cfg.MeterProvider, pool, TablesConfig{Schema: schema})
 		},
 	}
 	return nil
+}
+
+// watchSchema registers the gauges of both WatchTables and WatchStatus, or of neither.
+func watchSchema(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesConfig) (stop func(), err error) {
+	stopTables, err := unregisterer(WatchTables(provider, pool, cfg))
+	if err != nil {
+		return nil, err
+	}
+	stopStatus, err := unregisterer(WatchStatus(provider, pool, cfg))
+	if err != nil {
+		stopTables()
+		return nil, err
+	}
+	return func() {
+		stopStatus()
+		stopTables()
+	}, nil
 }
 
 func unregisterer(registration metric.Registration, err error) (func(), error) {

@@ -55,5 +55,5 @@ func TestInstrumentApp(t *testing.T) {
 	for _, span := range spans.Ended() {
 		names = append(names, span.Name())
 	}
-	require.Subset(t, names, []string{"process", "ackafter.tables.readable", "ackafter.runner.state"})
+	require.Subset(t, names, []string{"process", "ackafter.tables.readable", "ackafter.status.readable", "ackafter.runner.state", "ackafter.rewinds"})
 }

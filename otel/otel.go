@@ -1,8 +1,10 @@
 // Package otel instruments runners with OpenTelemetry, following its semantic conventions for
 // messaging. It is a separate module, so that the library does not depend on OpenTelemetry.
 //
-// [Instrument] adds spans and metrics to a runner, and [NewObserver] to the other packages.
-// [WatchHealth], [WatchLag] and [WatchTables] report a runner's state and its backlogs.
+// [InstrumentApp] instruments a whole app. Without an app, [Instrument] adds spans and metrics to a
+// runner, and [NewObserver] to the other packages. [WatchHealth] and [WatchLag] report a runner's state,
+// and [WatchTables] and [WatchStatus] that of all services in a schema.
+//
 // Producers control no metric attribute, so cardinality is bounded. All
 // functions are safe for concurrent use. docs/observability.md lists the metrics; the monitoring directory
 // has Prometheus alert rules and a Grafana dashboard.

@@ -23,6 +23,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/fleet"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/runtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
@@ -30,6 +31,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	fleet.Main(instrumentForPrometheus)
 	testmain.Need("DATABASE_URL")
 	goleak.VerifyTestMain(m)
 }

@@ -26,6 +26,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 
+	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/runtest"
@@ -41,6 +42,15 @@ func newExporter(t *testing.T) (metric.MeterProvider, http.Handler) {
 	return sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)), promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 }
 
+// instrumentForPrometheus is all that a process of the fleet does for its metrics.
+func instrumentForPrometheus(app *ackafter.Config) (http.Handler, error) {
+	reader, err := exporter.New()
+	if err != nil {
+		return nil, err
+	}
+	return promhttp.Handler(), otel.InstrumentApp(app, otel.Config{MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))})
+}
+
 // server is a Prometheus instance that runs the shipped alert rules.
 type server struct {
 	t       *testing.T
@@ -48,14 +58,19 @@ type server struct {
 }
 
 func startPrometheus(t *testing.T, metrics http.Handler) server {
-	target, dir := httptest.NewServer(metrics), t.TempDir()
+	target := httptest.NewServer(metrics)
 	t.Cleanup(target.Close)
+	return scrapeWithPrometheus(t, target.Listener.Addr().String())
+}
+
+func scrapeWithPrometheus(t *testing.T, targets ...string) server {
+	dir := t.TempDir()
 	rules, err := filepath.Abs("monitoring/alerts.yml")
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), fmt.Appendf(nil, `
 global: {scrape_interval: 1s, evaluation_interval: 500ms}
 rule_files: [%q]
-scrape_configs: [{job_name: worker, static_configs: [{targets: [%q]}]}]`, rules, target.Listener.Addr()), 0o600))
+scrape_configs: [{job_name: worker, static_configs: [{targets: %s}]}]`, rules, must(json.Marshal(targets))), 0o600))
 	log, err := os.Create(filepath.Join(dir, "log"))
 	require.NoError(t, err)
 	defer log.Close()
@@ -76,18 +91,28 @@ scrape_configs: [{job_name: worker, static_configs: [{targets: [%q]}]}]`, rules,
 // await waits until the query has a result.
 func (s server) await(query string) {
 	s.t.Helper()
-	require.EventuallyWithT(s.t, func(c *assert.CollectT) {
-		client := http.Client{Timeout: 10 * time.Second}
-		response, err := client.PostForm("http://"+s.address+"/api/v1/query", url.Values{"query": {query}})
-		require.NoError(c, err)
-		defer response.Body.Close()
-		var answer struct {
-			Error string
-			Data  struct{ Result []any }
-		}
-		require.NoError(c, json.NewDecoder(response.Body).Decode(&answer))
-		require.NotEmpty(c, answer.Data.Result, answer.Error)
-	}, time.Minute, 100*time.Millisecond, query)
+	require.EventuallyWithT(s.t, func(c *assert.CollectT) { assert.NoError(c, s.query(query)) }, time.Minute, 100*time.Millisecond, query)
+}
+
+// query returns an error unless the query has a result.
+func (s server) query(query string) error {
+	client := http.Client{Timeout: 10 * time.Second}
+	response, err := client.PostForm("http://"+s.address+"/api/v1/query", url.Values{"query": {query}})
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	var body struct {
+		Error string
+		Data  struct{ Result []any }
+	}
+	if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
+		return err
+	}
+	if len(body.Data.Result) == 0 {
+		return fmt.Errorf("no result: %s", body.Error)
+	}
+	return nil
 }
 
 func (s server) awaitAllAlerts() {
@@ -96,6 +121,9 @@ func (s server) awaitAllAlerts() {
 	alerts := regexp.MustCompile(`alert: (\w+)`).FindAllSubmatch(rules, -1)
 	require.NotEmpty(s.t, alerts)
 	for _, alert := range alerts {
+		if string(alert[1]) == "AckafterServiceDown" { // it needs a dead process: see TestIncidentsAreNamedAndAlerted
+			continue
+		}
 		s.await(fmt.Sprintf("ALERTS{alertname=%q}", alert[1])) // firing, or pending where a rule waits for minutes
 	}
 }
@@ -127,7 +155,7 @@ values ('bank', now(), now(), 'a', '', '{}', '{}', ''), ('shop', now() - interva
 const incidents = `insert into %s.workers (subscriber_id, id, kind, host, pid, version, state, started_at, seen_at, report)
 select name, id, 'runner', 'host', 1, '', 'running', now() - interval '1 h', now() + seen::interval, report::jsonb
 from (values ('gone', 'a', '-1 min', '{}'), ('ill', 'b', '-1 min', '{}'),
-	('ill', 'c', '1 h', '{"recent_failed": 50, "lag": {"messages": 900}, "lag_growth": 5, "longest": {"seconds": 60}}')) w (name, id, seen, report)`
+	('ill', 'c', '1 h', '{"recent_failed": 50, "lag": {"messages": 900}, "lag_growth": 5, "hung": {"seconds": 60}}')) w (name, id, seen, report)`
 
 type laggingSource struct{ consumer.Source }
 
@@ -172,7 +200,7 @@ func TestAlertsAndDashboardInPrometheus(t *testing.T) {
 	must(otel.WatchStatus(provider, db.Pool, otel.TablesConfig{Schema: db.Schema}))
 	failEveryActivity(t, observer)
 	must(otel.WatchLag(provider, "billing", laggingSource{}))
-	health.Store(consumer.Health{State: consumer.Paused, Overdue: make([]consumer.Overdue, 1)})
+	health.Store(consumer.Health{State: consumer.Paused, Rewinds: 2, Overdue: make([]consumer.Overdue, 1)})
 	_, err := otel.WatchTables(provider, db.Pool, otel.TablesConfig{Schema: db.Schema + "_missing"})
 	require.NoError(t, err)
 
@@ -182,6 +210,7 @@ func TestAlertsAndDashboardInPrometheus(t *testing.T) {
 		`ackafter_messages_total{ackafter_verdict="duplicate"} == 4`,
 		`ackafter_messages_total{ackafter_verdict="set_aside", ackafter_reason="permanent"} == 1`,
 		`ackafter_messages_first_set_aside_total == 2`,
+		`ackafter_rewinds_total == 2`,
 		`ackafter_transactions_failed_total{error_type="handler"} == 1`,
 		`round(ackafter_duplicate_age_seconds_sum / 3600) == 12`,
 		`round(ackafter_set_aside_due_age_seconds / 3600) == 1`,

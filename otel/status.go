@@ -23,7 +23,8 @@ const (
 // WatchStatus reports the findings of `ackafter status`, and each subscriber's workers and backlog, until
 // the registration is unregistered. They cover all processes of the schema, so one or two processes
 // are enough to report them. A nil provider means the global one. It returns an error if pool is nil or
-// cfg is invalid. Unlike in [WatchTables], a zero cfg.Interval means 5 s.
+// cfg is invalid. Unlike in [WatchTables], a zero cfg.Interval means 5 s. With more than 100 workers it
+// grows in proportion, so that the load on the database stays the same if every process reports.
 //
 // The role needs the privileges of a viewer; tables that it cannot read are skipped.
 func WatchStatus(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesConfig) (metric.Registration, error) {
@@ -34,7 +35,8 @@ func WatchStatus(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesCo
 		return nil, errors.New("otel.TablesConfig: Interval and Timeout must not be negative")
 	}
 	cfg.Schema = cmp.Or(cfg.Schema, migrations.DefaultSchema)
-	cfg.Interval = cmp.Or(cfg.Interval, 5*time.Second)
+	adaptive := cfg.Interval == 0
+	cfg.Interval = cmp.Or(cfg.Interval, statusInterval)
 	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
 	m := meter(provider)
 	var all []metric.Observable
@@ -56,15 +58,34 @@ func WatchStatus(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesCo
 		ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 		defer cancel()
 		s, err := status.Read(ctx, pool, cfg.Schema)
-		if err == nil {
-			t.samples = append(t.samples, g.samples(s)...)
+		if err != nil {
+			return err
 		}
-		return err
+		t.samples = append(t.samples, g.samples(s)...)
+		if adaptive {
+			t.cfg.Interval = intervalFor(s)
+		}
+		return nil
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("otel: %w", err)
 	}
 	return m.RegisterCallback(t.observe, all...)
+}
+
+const (
+	statusInterval    = 5 * time.Second
+	intervalPerWorker = statusInterval / 100
+)
+
+// intervalFor returns the default interval. Processes read at different times, so in a large
+// service one of them still sees a new problem within seconds.
+func intervalFor(s *status.Status) time.Duration {
+	workers := 0
+	for _, sub := range s.All() {
+		workers += sub.Running
+	}
+	return max(statusInterval, time.Duration(workers)*intervalPerWorker)
 }
 
 type statusGauges struct{ problem, workers, backlog, outbox metric.Float64Observable }

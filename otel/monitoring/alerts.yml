@@ -125,6 +125,17 @@ groups:
           summary: "{{ $labels.ackafter_subscriber }} has no running worker or dispatcher"
           description: "Start one. If the subscriber is no longer needed, run `ackafter retire NAME`."
 
+      # AckafterNoWorkers needs a process that reports the status. This rule covers the loss of the last one.
+      - alert: AckafterServiceDown
+        expr: |
+          max by (ackafter_schema) (max_over_time(ackafter_status_readable[1d]))
+          unless max by (ackafter_schema) (ackafter_status_readable)
+        for: 20s
+        labels: {severity: critical}
+        annotations:
+          summary: "No process reports the status of {{ $labels.ackafter_schema }}"
+          description: "Every instrumented process has stopped or cannot be scraped. `ackafter status` shows which workers are missing."
+
       - alert: AckafterWorkerLost
         expr: max by (ackafter_schema, ackafter_subscriber) (ackafter_problem{ackafter_problem="worker_lost"}) > 0
         labels: {severity: warning}
