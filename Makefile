@@ -58,6 +58,10 @@ test-cluster: $(services) ## Restart and kill nodes of three-node Kafka and Rabb
 	$(services) -install $(test_packages) run -- go test -tags cluster -count=1 -timeout 20m -v ./test/cluster
 	$(services) run -- go -C test/interop test -tags cluster -count=1 -run TestCluster -v ./kfake
 
+.PHONY: test-compat
+test-compat: $(services) ## Run the black-box tests of each release against this checkout; COMPAT='-release 0.3.0 steps' runs a part
+	ACKAFTER_FSYNC=off $(services) -install $(test_packages) run -- go run ./internal/cmd/compat $(COMPAT)
+
 .PHONY: test-citus
 test-citus: ## Test on the Citus cluster at CITUS_URL, and crash its servers with CITUS_CRASH (see test/citus/doc.go)
 	@test -n "$$CITUS_URL" || { echo 'not run: set CITUS_URL to the coordinator of a Citus cluster' >&2; exit 1; }

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A difference is a released test that is expected to fail.
+type difference struct {
+	versions []string
+	pkg      string
+	test     string
+}
+
+type differences []difference
+
+// parseDifferences reads paragraphs. Each begins with lines of the form "VERSION,VERSION PACKAGE TEST",
+// and ends with the reason, which is indented.
+func parseDifferences(text string) (differences, error) {
+	var all differences
+	unexplained := 0 // the line of a difference whose reason has not been read
+	for i, line := range strings.Split(text+"\n", "\n") {
+		fields := strings.Fields(line)
+		switch {
+		case len(fields) == 0 && unexplained > 0:
+			return nil, fmt.Errorf("line %d: add an indented line that says why the old result was wrong", unexplained)
+		case len(fields) == 0 || line[0] == '#':
+		case line[0] == ' ' || line[0] == '\t':
+			unexplained = 0
+		case len(fields) == 3:
+			all = append(all, difference{versions: strings.Split(fields[0], ","), pkg: fields[1], test: fields[2]})
+			unexplained = i + 1
+		default:
+			return nil, fmt.Errorf("line %d: want versions, a package and a test, but found %q", i+1, line)
+		}
+	}
+	return all, nil
+}
+
+// of returns the tests of a package that are expected to fail.
+func (all differences) of(version, pkg string) []string {
+	var tests []string
+	for _, d := range all {
+		if d.pkg == pkg && slices.Contains(d.versions, version) {
+			tests = append(tests, d.test)
+		}
+	}
+	return tests
+}

@@ -1,0 +1,119 @@
+// Compat runs the black-box tests of each release against the library in this checkout:
+//
+//	make test-compat
+//	make test-compat COMPAT='-release 0.3.0 -run TestDo steps idempotency'
+//
+// The black-box tests are the files of the external test packages, such as inbox_test. They are taken
+// from the git history, together with the release's own test helpers. A test may fail only if
+// test/compat/differences.txt lists it, and a listed test must fail.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+)
+
+const differencesFile = "test/compat/differences.txt"
+
+// A release is a published version of the library.
+type release struct {
+	version string
+	commit  string
+}
+
+func releases() []release {
+	return []release{{"0.3.0", "f02a3a1"}, {"0.2.0", "223855f"}, {"0.1.0", "71de2b7"}}
+}
+
+// A selection narrows a run. Its zero value selects everything.
+type selection struct {
+	version  string
+	tests    string   // a pattern for go test -run
+	packages []string // directories, relative to the root of the repository
+}
+
+func (s selection) includes(dir string) bool {
+	return len(s.packages) == 0 || slices.Contains(s.packages, dir)
+}
+
+func main() {
+	var only selection
+	flag.StringVar(&only.version, "release", "", "test only this `version`, such as 0.3.0")
+	flag.StringVar(&only.tests, "run", "", "run only the tests that match this `pattern`")
+	flag.Parse()
+	only.packages = flag.Args()
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, only)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "compat:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, only selection) error {
+	text, err := os.ReadFile(differencesFile)
+	if err != nil {
+		return fmt.Errorf("run this command in the root of the repository: %w", err)
+	}
+	expected, err := parseDifferences(string(text))
+	if err != nil {
+		return fmt.Errorf("%s: %w", differencesFile, err)
+	}
+	var passed []bool
+	for _, r := range releases() {
+		if only.version != "" && only.version != r.version {
+			continue
+		}
+		results, err := testRelease(ctx, r, only, expected)
+		if err != nil {
+			return fmt.Errorf("%s: %w", r.version, err)
+		}
+		passed = append(passed, results...)
+	}
+	if len(passed) == 0 {
+		return errors.New("no release has black-box tests in the selected packages")
+	}
+	if slices.Contains(passed, false) {
+		return fmt.Errorf("the results differ from %s: fix the library, unless the old result was wrong", differencesFile)
+	}
+	return nil
+}
+
+// testRelease prints the result of each selected package, and reports for each whether it was as expected.
+func testRelease(ctx context.Context, r release, only selection, expected differences) ([]bool, error) {
+	dir, err := os.MkdirTemp("", "ackafter-compat-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	packages, err := unpack(ctx, r.commit, dir)
+	if err != nil {
+		return nil, err
+	}
+	var passed []bool
+	for _, pkg := range packages {
+		if !only.includes(pkg) {
+			continue
+		}
+		s := suite{module: dir, pkg: pkg, tests: only.tests, expected: expected.of(r.version, pkg)}
+		summary, err := s.run(ctx)
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		if err != nil {
+			fmt.Printf("FAIL  %s %s: %v\n", r.version, pkg, err)
+		} else {
+			fmt.Printf("ok    %s %s: %s\n", r.version, pkg, summary)
+		}
+		passed = append(passed, err == nil)
+	}
+	return passed, nil
+}

@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// A suite is the black-box tests of one package of a release.
+type suite struct {
+	module   string   // the directory of the unpacked release
+	pkg      string   // relative to module, and to the working directory
+	tests    string   // a pattern for go test -run
+	expected []string // the tests that must fail
+}
+
+// run returns a summary, or an error with the output of each test that had an unexpected result.
+func (s suite) run(ctx context.Context) (string, error) {
+	if err := s.build(ctx); err != nil {
+		return "", err
+	}
+	r := s.execute(ctx, s.tests)
+	// A released test cannot be corrected if it depends on timing, so a failed one gets a second run.
+	repeated := r.unexpected(s.expected)
+	if r.finished && len(repeated) > 0 {
+		again := s.execute(ctx, topLevelPattern(repeated))
+		maps.Copy(r.outcome, again.outcome)
+		maps.Copy(r.output, again.output)
+	}
+	if err := s.verify(r); err != nil {
+		return "", err
+	}
+	summary := fmt.Sprintf("%d passed, %d skipped, %d expected differences", len(r.with("pass")), len(r.with("skip")), len(s.expected))
+	if len(repeated) > 0 {
+		summary += "; passed in a second run: " + strings.Join(repeated, " ")
+	}
+	return summary, nil
+}
+
+func (s suite) verify(r results) error {
+	var problems []error
+	for _, test := range r.unexpected(s.expected) {
+		problems = append(problems, fmt.Errorf("%s failed:\n%s", test, r.output[test]))
+	}
+	for _, test := range s.expected {
+		outcome := r.outcome[test]
+		if outcome == "pass" || (outcome == "" && s.tests == "") {
+			problems = append(problems, fmt.Errorf("%s is listed as a difference, but did not fail", test))
+		}
+	}
+	if !r.finished {
+		problems = append(problems, fmt.Errorf("the tests did not finish:\n%s", r.output[""]))
+	}
+	return errors.Join(problems...)
+}
+
+func topLevelPattern(tests []string) string {
+	var names []string
+	for _, test := range tests {
+		name, _, _ := strings.Cut(test, "/")
+		names = append(names, name)
+	}
+	return "^(" + strings.Join(slices.Compact(names), "|") + ")$"
+}
+
+func (s suite) program() string { return filepath.Join(s.module, "released.test") }
+
+func (s suite) build(ctx context.Context) error {
+	library, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	if err := s.writeWorkspace(ctx, library); err != nil {
+		return err
+	}
+	overlay, err := s.writeOverlay(library)
+	if err != nil {
+		return err
+	}
+	out, err := s.goCommand(ctx, "test", "-c", "-vet=off", "-ldflags=-s", "-overlay", overlay, "-o", s.program()).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("build the tests: %w\n%s", err, out)
+	}
+	return nil
+}
+
+// writeWorkspace joins the release with the library, and with the package's module if it has its own.
+func (s suite) writeWorkspace(ctx context.Context, library string) error {
+	modules := []string{s.module, library}
+	if _, err := os.Stat(filepath.Join(s.pkg, "go.mod")); err == nil {
+		modules = append(modules, filepath.Join(library, s.pkg))
+	}
+	if err := os.RemoveAll(filepath.Join(s.module, "go.work")); err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"-C", s.module, "work", "init"}, modules)...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("create a workspace: %w\n%s", err, out)
+	}
+	return nil
+}
+
+// writeOverlay adds the package's export_test.go to the library, because released tests call its hooks.
+func (s suite) writeOverlay(library string) (string, error) {
+	replace := map[string]string{}
+	hooks := filepath.Join(library, s.pkg, "export_test.go")
+	if content, err := os.ReadFile(hooks); err == nil && !externalTest.Match(content) {
+		replace[filepath.Join(library, s.pkg, "export_released.go")] = hooks
+	}
+	content, err := json.Marshal(map[string]map[string]string{"Replace": replace})
+	if err != nil {
+		return "", err
+	}
+	name := filepath.Join(s.module, "overlay.json")
+	return name, writeFile(name, content)
+}
+
+func (s suite) execute(ctx context.Context, tests string) results {
+	cmd := s.goCommand(ctx, "tool", "test2json", s.program(), "-test.v=test2json", "-test.timeout=20m", "-test.parallel=4", "-test.run="+tests)
+	events, _ := cmd.CombinedOutput() // the events say more than the exit status
+	return parseResults(events)
+}
+
+func (s suite) goCommand(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir = filepath.Join(s.module, s.pkg)
+	return cmd
+}
