@@ -1,8 +1,9 @@
-// Package sqlscan detects transaction control in SQL text. It matches keywords and does not parse
-// statements, so it is cheap enough to run on every statement that a handler sends.
+// Package sqlscan detects transaction control and settings in SQL text. It matches keywords and does not
+// parse statements, so it is cheap enough to run on every statement that a handler sends.
 package sqlscan
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -151,4 +152,27 @@ func MentionsSavepoint(sql string) bool {
 func StartsWith(sql, keyword string) bool {
 	word, _ := NextWord(sql)
 	return strings.EqualFold(word, keyword)
+}
+
+// SetsSearchPath reports whether sql may set search_path with SET or set_config. It has false positives,
+// and does not see a setting inside a function.
+func SetsSearchPath(sql string, args []any) bool {
+	if mentionsName(sql, "search", "path") {
+		return true
+	}
+	return slices.ContainsFunc(args, func(arg any) bool { return arg == "search_path" }) && mentionsName(sql, "set", "config")
+}
+
+// mentionsName reports whether sql contains before, an underscore and after, ignoring case.
+func mentionsName(sql, before, after string) bool {
+	for {
+		head, tail, found := strings.Cut(sql, "_")
+		if !found {
+			return false
+		}
+		if strings.EqualFold(head[max(0, len(head)-len(before)):], before) && strings.EqualFold(tail[:min(len(tail), len(after))], after) {
+			return true
+		}
+		sql = tail
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -18,6 +19,8 @@ type guard struct {
 	fence fencedTx
 
 	pg *pgconn.PgConn // not safe to use while another call is active
+
+	pathComment atomic.Pointer[string] // see forSearchPath
 
 	mu         sync.Mutex
 	ended      bool          // the handler has returned

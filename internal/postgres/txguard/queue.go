@@ -51,7 +51,7 @@ func enqueue(tx pgx.Tx, sql string, args []any, oneRow bool) error {
 	if err := t.scope.enter(); err != nil {
 		return err
 	}
-	t.scope.guard.queue(queuedStatement{t.scope.m, sql, args, oneRow})
+	t.scope.guard.queue(queuedStatement{t.scope.m, t.scope.guard.forSearchPath(sql, args), args, oneRow})
 	return t.scope.leave(nil)
 }
 

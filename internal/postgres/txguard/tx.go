@@ -143,7 +143,7 @@ func (t *handlerTx) Exec(ctx context.Context, sql string, args ...any) (tag pgco
 	if err := t.scope.inspectSQL(sql, args); err != nil {
 		return tag, err
 	}
-	return t.exec(ctx, sql, args...)
+	return t.exec(ctx, t.scope.guard.forSearchPath(sql, args), args...)
 }
 
 func (t *handlerTx) exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
@@ -178,7 +178,7 @@ func (t *handlerTx) query(ctx context.Context, sql string, args []any) (pgx.Rows
 	result := errPanicked
 	wasBusy := t.scope.guard.pg.IsBusy()
 	defer t.finish(&result)
-	rows, err := t.conn.Query(ctx, sql, args...)
+	rows, err := t.conn.Query(ctx, t.scope.guard.forSearchPath(sql, args), args...)
 	if wasBusy || !t.scope.guard.pg.IsBusy() {
 		rows.Close()
 	}
@@ -198,7 +198,7 @@ func (t *handlerTx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResult
 	result := errPanicked
 	wasBusy := t.scope.guard.pg.IsBusy()
 	defer t.finish(&result)
-	results := t.conn.SendBatch(ctx, t.scope.guardCallbacks(b))
+	results := t.conn.SendBatch(ctx, t.scope.guardCallbacks(t.scope.guard.batchForSearchPath(b)))
 	result = nil
 	if b.Len() > 0 && (wasBusy || !t.scope.guard.pg.IsBusy()) { // not sent; see query
 		_, result = results.Exec() // later calls return the same error
