@@ -54,13 +54,25 @@ func New(pool *pgxpool.Pool, cfg Config) (*Keys, error) {
 func (k *Keys) Check(ctx context.Context) error {
 	err := migrations.CheckFeature(ctx, k.pool, k.cfg.Schema, migrations.Idempotency)
 	if err == nil {
-		err = pgtx.CheckPrivileges(ctx, k.pool, k.cfg.Schema, pgtx.IdempotencyGrants)
+		err = k.checkPrivileges(ctx)
 	}
 	if err == nil && k.cfg.Timeline {
 		err = timeline.Check(ctx, k.pool, k.cfg.Schema)
 	}
 	k.checked.Store(err == nil)
 	return err
+}
+
+func (k *Keys) checkPrivileges(ctx context.Context) error {
+	catalog, err := pgtx.ReadCatalog(ctx, k.pool, k.cfg.Schema, pgtx.IdempotencyGrants.Tables()...)
+	if err != nil {
+		return fmt.Errorf("check privileges: %w", err)
+	}
+	if catalog.Filtered("api_idempotency") {
+		k.cfg.Logger.WarnContext(ctx, "row-level security applies to api_idempotency: "+
+			"a response is replayed only if a policy lets this role select and update its row")
+	}
+	return catalog.Check(pgtx.IdempotencyGrants)
 }
 
 func (k *Keys) checkOnce(ctx context.Context) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
@@ -28,6 +29,8 @@ type statements struct {
 	lookup string
 	store  string // takes storeArgs
 	finish string // takes storeArgs
+
+	layoutGuard layout.Guard
 }
 
 const (
@@ -54,7 +57,8 @@ location = coalesce($8::text, location), resource_type = coalesce($9::text, reso
 		begin += " isolation level " + string(cfg.Isolation)
 	}
 	return statements{
-		begin: begin,
+		layoutGuard: layout.NewGuard(cfg.Schema),
+		begin:       begin,
 		claim: `insert into ` + table + ` (tenant_id, operation, idempotency_key, request_hash, state, status_code, expires_at, key_expires_at)
 values ($1::text, $2::text, $3::text, case
 	when set_config('ackafter.lock_timeout', current_setting('lock_timeout'), true) is null then null

@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/rowsecurity"
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 )
 
@@ -130,6 +131,8 @@ func (t *transaction) send(ctx context.Context, b *pgx.Batch) error {
 	return pgtx.CheckCommit(ctx, t.conn.Pooled)
 }
 
+var errKeyHidden = errors.New("the key was just deleted, or row-level security hides it from the server's role: " + rowsecurity.Remedy)
+
 // replay returns the stored answer, and ends the transaction.
 func (t *transaction) replay(ctx context.Context) (Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.DatabaseTimeout)
@@ -142,7 +145,11 @@ func (t *transaction) replay(ctx context.Context) (Answer, error) {
 	)
 	a := Answer{Replayed: true}
 	b.Queue(t.sql.lookup, t.call.Tenant, t.call.Operation, t.call.Key).QueryRow(func(row pgx.Row) error {
-		return row.Scan(&hash, &gone, &a.Status, &a.Header, &a.Body, &location, &a.ResourceType, &a.ResourceID)
+		err := row.Scan(&hash, &gone, &a.Status, &a.Header, &a.Body, &location, &a.ResourceType, &a.ResourceID)
+		if errors.Is(err, pgx.ErrNoRows) {
+			return errKeyHidden
+		}
+		return err
 	})
 	if t.cfg.Timeline { // its entry depends on the stored hash
 		if err := t.send(ctx, &b); err != nil {
@@ -244,9 +251,14 @@ func (t *transaction) commit(ctx context.Context, answer Answer) error {
 	b.Queue(sqlResume, t.role, t.id)
 	b.Queue(t.sql.store, storeArgs(t.cfg, t.submission, answer)...)
 	queueTimeline(&b, t.cfg, t.call, answer)
+	t.queueLayoutGuard(&b)
 	b.Queue("commit")
+	err := t.send(ctx, &b)
+	if unsafe := t.sql.layoutGuard.Explain(err); unsafe != nil {
+		return unavailable(unsafe)
+	}
 	var pgErr *pgconn.PgError
-	switch err := t.send(ctx, &b); {
+	switch {
 	case err == nil:
 		return nil
 	case !errors.As(err, &pgErr) || t.conn.PgConn().IsClosed():
@@ -258,6 +270,20 @@ func (t *transaction) commit(ctx context.Context, answer Answer) error {
 	default:
 		return fmt.Errorf("idempotency: commit refused: %w", err)
 	}
+}
+
+// queueLayoutGuard makes the commit fail if Citus would not commit the handler's changes with the key.
+func (t *transaction) queueLayoutGuard(b *pgx.Batch) {
+	guard := &t.sql.layoutGuard
+	if !guard.Due(t.conn.PgConn()) {
+		return
+	}
+	b.Queue(guard.SQL).QueryRow(func(row pgx.Row) error {
+		var safe bool
+		err := row.Scan(&safe)
+		guard.Record(t.conn.PgConn(), safe)
+		return err
+	})
 }
 
 // close rolls back what is not committed, and releases the connection.

@@ -43,11 +43,9 @@ func (in *Inbox) Check(ctx context.Context, p consumer.Plan) error {
 	if err := migrations.Check(ctx, in.pool, in.cfg.Schema); err != nil {
 		return in.classifyCheckError(err)
 	}
-	l, err := layout.Read(ctx, in.pool, in.cfg.Schema)
-	if err != nil {
+	if err := in.readLayout(ctx, p); err != nil {
 		return in.classifyCheckError(err)
 	}
-	in.layout.Store(&l)
 	s, err := in.readSettings(ctx)
 	if err != nil {
 		return in.classifyCheckError(err)
@@ -72,6 +70,22 @@ func (in *Inbox) Check(ctx context.Context, p consumer.Plan) error {
 	return in.dryRun(ctx, p.Subscriber)
 }
 
+func (in *Inbox) readLayout(ctx context.Context, p consumer.Plan) error {
+	l, err := layout.Read(ctx, in.pool, in.cfg.Schema)
+	if err != nil {
+		return err
+	}
+	in.layout.Store(&l)
+	if !l.Citus {
+		return nil
+	}
+	tables, err := layout.Unprotected(ctx, in.pool, in.cfg.Schema)
+	if tables != "" && p.Warn != nil {
+		p.Warn(layout.UnprotectedWarning)
+	}
+	return err
+}
+
 // dryRun claims a random ID and rolls back, to find problems that the settings do not show.
 func (in *Inbox) dryRun(ctx context.Context, subscriber string) error {
 	s := in.newSession(subscriber)
@@ -86,6 +100,12 @@ func (in *Inbox) dryRun(ctx context.Context, subscriber string) error {
 	}
 	if err := s.detectPositions(ctx); err != nil {
 		return in.classifyCheckError(err)
+	}
+	if err := s.checkRowSecurity(ctx); err != nil {
+		return in.classifyCheckError(err)
+	}
+	if s.state.failuresHidden.Load() {
+		return errFailuresHidden
 	}
 	return nil
 }
@@ -208,12 +228,6 @@ func (s settings) warn(p consumer.Plan) {
 	if s.cannotConfirm {
 		p.Warn(pgtx.CannotConfirm)
 	}
-	for _, table := range pgtx.Union(pgtx.ClaimGrants, pgtx.SetAsideGrants).Tables() {
-		if s.catalog.Filtered(table) {
-			p.Warn("row-level security applies to " + table + ", so this worker may miss rows, and never retry a message that it cannot see: " +
-				"disable it on that table, or give the role BYPASSRLS")
-		}
-	}
 	if s.pooler && s.prepares {
 		p.Warn("the connection goes through a pooler, and pgx uses prepared statements: if the pooler cannot support them " +
 			"(PgBouncer before 1.21, or with max_prepared_statements = 0), set default_query_exec_mode=exec")
@@ -226,7 +240,7 @@ func (in *Inbox) classifyCheckError(err error) error {
 	switch {
 	case errors.Is(err, migrations.ErrOutdated), errors.Is(err, migrations.ErrNewer), errors.Is(err, horizon.ErrConflict), errors.Is(err, layout.ErrUnsafe):
 		return err
-	case errors.As(err, &pgErr) && pgErr.Code == pgerr.InsufficientPrivilege:
+	case errors.As(err, &pgErr) && pgErr.Code == pgerr.InsufficientPrivilege && !pgerr.IsRowRejected(pgErr):
 		return fmt.Errorf("inbox: %w: grant usage on schema %[2]s, select on its schema_version, select, insert on its processed_messages, "+
 			"and select, insert, update, delete on its failed_messages and begun_attempts, to this role", pgErr, pgx.Identifier{in.cfg.Schema}.Sanitize())
 	case errors.As(err, &pgErr) && !pgerr.IsOutage(pgErr) && !pgerr.IsContention(pgErr) && pgErr.Code != pgerr.QueryCanceled:

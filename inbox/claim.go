@@ -26,7 +26,7 @@ type claim struct {
 	madeAt     time.Time       // set for a pipelined claim
 	keys       claimedKeys
 
-	byPosition map[string]consumer.Verdict  // by ID, for messages that have a position record
+	byPosition map[string]consumer.Verdict  // by ID, for messages that are recorded under their position or their ID from SQS
 	replayed   map[*consumer.Message]string // positions of messages that were once set aside without an ID
 }
 

@@ -403,6 +403,7 @@ func (s *drainSession) commitBatch(ctx context.Context, xid string, ms []*consum
 	if s.in.cfg.Timeline {
 		s.addTimeline(p, ms, nil)
 	}
+	s.addLayoutGuard(p)
 	p.AddCommit(s.in.sql.commit)
 	if next != nil {
 		s.addTake(p, next)

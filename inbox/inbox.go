@@ -33,10 +33,11 @@ type Inbox struct {
 	pendingReleases leaseList
 	duplicates      duplicateBuffer
 	layout          atomic.Pointer[layout.Layout] // set by Check
-	subscribers     sync.Map                      // subscriber name to *subscriberState
-	prepares        bool                          // prepared statements outlive a transaction
-	canDefer        bool                          // queued statements may be sent with the commit, which bypasses tracers
-	invalid         error                         // returned by Validate
+	layoutGuard     layout.Guard
+	subscribers     sync.Map // subscriber name to *subscriberState
+	prepares        bool     // prepared statements outlive a transaction
+	canDefer        bool     // queued statements may be sent with the commit, which bypasses tracers
+	invalid         error    // returned by Validate
 }
 
 var (
@@ -70,7 +71,7 @@ func NewWithConfig(pool *pgxpool.Pool, cfg Config) (*Inbox, error) {
 	conn := pool.Config().ConnConfig
 	return &Inbox{pool: pool, budget: pgtx.BudgetOf(pool), cfg: cfg, sql: newStatements(cfg), failed: newFailureStatements(cfg),
 		attempts: newAttemptStatements(cfg), order: newOrderStatements(cfg), backlog: newDrainStatements(cfg), cutoff: newCutoffStatements(cfg),
-		prepares: prepares(conn), canDefer: prepares(conn) && conn.Tracer == nil}, nil
+		layoutGuard: layout.NewGuard(cfg.Schema), prepares: prepares(conn), canDefer: prepares(conn) && conn.Tracer == nil}, nil
 }
 
 // Validate returns an error for the zero Inbox and for one that [New] created with a nil pool.
@@ -117,6 +118,7 @@ type subscriberState struct {
 	hasHorizon     atomic.Bool // claims also read the retention cutoff
 	cutoffReadable atomic.Bool // the retention table existed and was readable when last checked
 	hasPositions   atomic.Bool // claims also look up position records
+	failuresHidden atomic.Bool // see checkRowSecurity
 }
 
 func (in *Inbox) stateOf(subscriber string) *subscriberState {

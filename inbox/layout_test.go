@@ -2,13 +2,16 @@ package inbox_test
 
 import (
 	"context"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/runtest"
@@ -42,13 +45,6 @@ func TestUnreachableDataNodeIsAnOutage(t *testing.T) {
 	require.NotErrorIs(t, err, consumer.ErrPossibleOutage)
 }
 
-const citusCatalog = `set local allow_system_table_mods = on;
-create table pg_catalog.pg_dist_partition (logicalrelid regclass, partmethod "char", partkey text);
-create function pg_catalog.column_to_column_name(regclass, text) returns text language sql as 'select $2';
-create table pg_catalog.pg_dist_node (groupid int);
-create function pg_catalog.citus_add_local_table_to_metadata(regclass) returns void language sql
-	as $$ insert into pg_dist_partition values ($1, 'n') $$`
-
 func TestCitusInstalledAfterTheTables(t *testing.T) {
 	t.Parallel()
 	b := fixtureOn(t, pgtest.On(t, exampletest.Database(t, pgtest.URL(t))), inbox.Config{})
@@ -68,7 +64,7 @@ func TestCitusInstalledAfterTheTables(t *testing.T) {
 		}
 	}
 	require.Zero(t, b.Int(t, "select count(*) from pg_trigger where tgname = 'two_phase'"), "plain PostgreSQL")
-	b.MustExec(t, citusCatalog)
+	b.MustExec(t, pgtest.CitusCatalog)
 	require.NoError(t, b.Check(b.ctx, plan), "nothing is distributed yet")
 	require.NoError(t, once("a"))
 
@@ -95,4 +91,50 @@ func TestCitusInstalledAfterTheTables(t *testing.T) {
 	rejected("writes to outbox do not")
 	b.MustExec(t, "insert into pg_dist_partition values ('%s.steps', 'h')")
 	rejected("Citus manages steps")
+}
+
+func TestCitusTableDistributedUnderARunningWorker(t *testing.T) {
+	t.Parallel()
+	b := runnerOn(fixtureOn(t, pgtest.On(t, exampletest.Database(t, pgtest.URL(t))), inbox.Config{}))
+	b.MustExec(t, pgtest.CitusCatalog+"; insert into pg_dist_node values (0), (1)")
+	var warnings []string
+	warned := plan
+	warned.Warn = func(text string) { warnings = append(warnings, text) }
+	require.NoError(t, b.Check(b.ctx, warned), "nothing is distributed yet")
+	require.Contains(t, warnings, layout.UnprotectedWarning)
+	b.cfg.Attempts = 1
+	b.cfg.Probe = consumer.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond}
+	runner, err := consumer.New(b.cfg)
+	require.NoError(t, err)
+	b.run(runner)
+	b.publish(numbered(10)...)
+
+	b.MustExec(t, "insert into pg_dist_partition values ('%s.effects', 'h')")
+	b.broker.Publish(numbered(20)[10:]...)
+	require.Eventually(t, func() bool { return strings.Contains(runner.Health().Reason, "two-phase commit") }, waitTimeout, tick)
+	require.Equal(t, 10, b.Processed(t))
+
+	b.MustExec(t, "select %s.enable_citus()")
+	b.publish()
+	b.requireEffects(20)
+	b.requireAside(0)
+}
+
+// The extension can be created, and a table distributed, even while a handler runs.
+func TestCitusInstalledDuringATransaction(t *testing.T) {
+	t.Parallel()
+	b := fixtureOn(t, pgtest.On(t, exampletest.Database(t, pgtest.URL(t))), inbox.Config{})
+	b.Inbox = b.withSettings(inbox.Config{}, "citus.version", "13") // the server has loaded Citus
+	b.setAside(failure(message("stored", "x"), 0))
+
+	_, err := b.process(func(ctx context.Context, tx pgx.Tx, fresh []*consumer.Message) error {
+		b.MustExec(t, pgtest.CitusCatalog+"; insert into pg_dist_partition values ('%s.effects', 'h')")
+		return b.record(ctx, tx, fresh)
+	}, message("new", "x"))
+	require.ErrorIs(t, err, layout.ErrUnsafe)
+
+	_, err = b.retry(func(context.Context, pgx.Tx) error { return nil })
+	require.ErrorIs(t, err, layout.ErrUnsafe)
+	require.Zero(t, b.Int(t, "select count(*) from %s.effects"))
+	b.requireAside(1)
 }

@@ -194,6 +194,7 @@ func (s *retrySession) run(ctx context.Context, f *consumer.Failure, apply func(
 	if s.in.cfg.Timeline {
 		s.addTimeline(p, attempt.Messages, nil)
 	}
+	s.addLayoutGuard(p)
 	return s.sendCommit(ctx, p)
 }
 

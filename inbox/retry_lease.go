@@ -25,6 +25,9 @@ func (s *retrySession) acquireLease(ctx context.Context) (id string, size int, e
 	if err := s.runMaintenance(ctx); err != nil {
 		return "", 0, s.classifyStoreError(ctx, err)
 	}
+	if err := s.requireVisibleFailures(ctx); err != nil {
+		return "", 0, err
+	}
 	list := &s.state.due
 	err = s.withShortLockTimeout(ctx, func() (err error) {
 		id, size, err = s.leaseNextDue(ctx, list)
@@ -75,7 +78,10 @@ func (s *retrySession) sweep(ctx context.Context) error {
 		if _, err := s.conn.Pooled.Exec(ctx, s.in.order.sweep, s.subscriber); err != nil {
 			return err
 		}
-		return s.countBacklog(ctx)
+		if err := s.countBacklog(ctx); err != nil {
+			return err
+		}
+		return s.checkRowSecurity(ctx)
 	})
 	if err == nil {
 		_, err = s.conn.Pooled.Exec(ctx, s.in.sql.commit)

@@ -25,6 +25,9 @@ const maxPipelinedAge = 100 * time.Millisecond
 
 // takeClaim returns the pipelined claim if it is for ms, and otherwise claims ms now.
 func (s *session) takeClaim(ctx context.Context, ms []*consumer.Message) (*claim, error) {
+	if err := s.requireVisibleFailures(ctx); err != nil {
+		return nil, err
+	}
 	c := s.pipelined
 	if c != nil && slices.Equal(c.ms, ms) && time.Since(c.madeAt) < maxPipelinedAge && s.options.KeyWait == 0 {
 		s.pipelined = nil
@@ -101,6 +104,9 @@ func (s *session) addClaim(p *pipeline.Pipeline, c *claim) {
 	s.cutoff.addTo(p)
 	if s.state.hasPositions.Load() {
 		s.addPositionLookup(p, c)
+	}
+	if !c.lookupOnly {
+		s.addSQSClaims(p, c)
 	}
 	if s.runsHandlers && !c.lookupOnly {
 		s.addKeyLookup(p, c)

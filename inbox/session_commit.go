@@ -32,6 +32,7 @@ func (s *session) commit(ctx context.Context, c *claim, done txguard.Result) err
 	if s.in.cfg.Timeline {
 		s.addTimeline(p, c.fresh(), done.Failures)
 	}
+	s.addLayoutGuard(p)
 	s.addCommit(p, done.MayHaveEnded)
 	ctx, cancel := s.commitContext(ctx, deferred)
 	defer cancel()
@@ -119,6 +120,17 @@ func (s *session) addPreCommit(p *pipeline.Pipeline, c *claim, mayHaveEnded bool
 	}
 }
 
+// addLayoutGuard makes the commit fail if Citus would not commit the handler's changes atomically.
+func (s *session) addLayoutGuard(p *pipeline.Pipeline) {
+	guard := &s.in.layoutGuard
+	if !guard.Due(s.pg()) {
+		return
+	}
+	check := p.Add(guard.SQL)
+	check.Unprepared = true // see prepareEarly
+	check.OnRow = func(values [][]byte) { guard.Record(s.pg(), isTrue(values[0])) }
+}
+
 // addCommit adds the commit, followed by the claim s.pipelined if there is one.
 func (s *session) addCommit(p *pipeline.Pipeline, mayHaveEnded bool) {
 	switch {
@@ -136,6 +148,9 @@ func (s *session) addCommit(p *pipeline.Pipeline, mayHaveEnded bool) {
 
 // classifyPreCommitError wraps the error of a statement that precedes the commit in its pipeline.
 func (s *session) classifyPreCommitError(err error) error {
+	if unsafe := s.in.layoutGuard.Explain(err); unsafe != nil {
+		return fmt.Errorf("inbox: commit: %w: %w", consumer.ErrOutage, unsafe)
+	}
 	var pgErr *pgconn.PgError
 	switch {
 	case !errors.As(err, &pgErr):

@@ -50,9 +50,11 @@ func newFailureStatements(cfg Config) failureStatements {
 	message_type, topic, message_key, body, header_keys, header_values, message_time, position`
 	const values = `$1::text, $2::text, $3::text, $4::text, $5::int, now() + $6::interval,
 	$7::text, $8::text, $9::bytea, $10::bytea, $11::bytea[], $12::bytea[], $13::timestamptz, $14::text`
+	// This makes an insert fail if row-level security would hide the row, which would never be retried.
+	const visible = ` returning message_id`
 	return failureStatements{
-		insert:               `insert into ` + table + ` (` + columns + `) values (` + values + `)`,
-		insertWithProperties: `insert into ` + table + ` (` + columns + `, properties) values (` + values + `, $15::text::jsonb)`,
+		insert:               `insert into ` + table + ` (` + columns + `) values (` + values + `)` + visible,
+		insertWithProperties: `insert into ` + table + ` (` + columns + `, properties) values (` + values + `, $15::text::jsonb)` + visible,
 		beginShort:           fmt.Sprintf("begin isolation level read committed read write; set local lock_timeout = %d", pgtext.Milliseconds(shortLockTimeout)),
 		leaseNext: func(skip int64) string {
 			return leaseSQL(table, `next_attempt_at <= now() order by next_attempt_at limit 1 offset `+strconv.FormatInt(skip, 10))

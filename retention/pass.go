@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
+	"github.com/ackafter/ackafter/internal/postgres/rowsecurity"
 	"github.com/ackafter/ackafter/internal/postgres/steprow"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/operation"
@@ -123,11 +124,29 @@ order by relname`, p.schema+"."+t.name)
 	if err != nil || t.name != stepsTable {
 		return heaps, err
 	}
+	if err := p.checkMessagesVisible(ctx); err != nil {
+		return nil, err
+	}
 	catalog, err := pgtx.ReadCatalog(ctx, p.cfg.Pool, p.cfg.Schema, steprow.Tables()...)
 	for i := range heaps {
 		heaps[i].Steps = steprow.SQL{Schema: p.schema, Catalog: catalog}
 	}
 	return heaps, err
+}
+
+// checkMessagesVisible returns an error if the cleaner cannot see every message that may be retried. It
+// would delete the steps of a hidden one, whose retry would make their calls again.
+func (p pass) checkMessagesVisible(ctx context.Context) error {
+	for _, table := range []string{"failed_messages", "discarded_messages"} {
+		hidden, err := rowsecurity.Hides(ctx, p.cfg.Pool, p.cfg.Schema, table, "")
+		if err != nil {
+			return err
+		}
+		if hidden {
+			return pgerr.NewConfigError("row-level security hides rows of " + table + " from the cleaner's role, so no step is deleted: " + rowsecurity.Remedy)
+		}
+	}
+	return nil
 }
 
 // lockTimeout is shorter than a worker's, so the cleaner loses any conflict.

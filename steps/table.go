@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/rowsecurity"
 	"github.com/ackafter/ackafter/internal/postgres/steprow"
 	"github.com/ackafter/ackafter/migrations"
 )
@@ -29,8 +31,10 @@ type table struct {
 	schema, name       string // name is qualified and quoted
 	location           string // see origin.Location
 	timeout, retention time.Duration
+	log                *slog.Logger
 
 	checked        atomic.Bool
+	filtered       atomic.Bool // row-level security applies to the role
 	hasOrigin      atomic.Bool // the optional column operation_id and those named origin_* exist
 	hasFingerprint atomic.Bool // the optional column input_fingerprint exists
 	hasUsers       atomic.Bool // the optional column used_by exists
@@ -39,7 +43,7 @@ type table struct {
 func newTable(pool *pgxpool.Pool, cfg Config) *table {
 	return &table{pool: pool, schema: cfg.Schema, name: pgx.Identifier{cfg.Schema, "steps"}.Sanitize(),
 		location: origin.Location(pool.Config().ConnConfig.Database, cfg.Schema),
-		timeout:  cfg.DatabaseTimeout, retention: cfg.Retention}
+		timeout:  cfg.DatabaseTimeout, retention: cfg.Retention, log: cfg.Logger}
 }
 
 func (t *table) check(ctx context.Context) (err error) {
@@ -54,6 +58,10 @@ func (t *table) check(ctx context.Context) (err error) {
 	t.hasFingerprint.Store(catalog.HasColumn("steps", "input_fingerprint"))
 	t.hasUsers.Store(catalog.HasColumn("steps", "used_by"))
 	t.hasOrigin.Store(catalog.HasColumn("steps", "operation_id"))
+	t.filtered.Store(catalog.Filtered("steps"))
+	if catalog.Filtered("steps") {
+		t.log.WarnContext(ctx, "row-level security applies to steps: Do and Undo fail unless a policy lets this role select, insert and update the step")
+	}
 	return catalog.Check(pgtx.StepsGrants)
 }
 
@@ -72,6 +80,10 @@ func (t *table) update(ctx context.Context, id rowID, f func(r *row) error) (row
 			return r, err
 		}
 	}
+	if t.filtered.Load() { // a hidden row conflicts with every save
+		return row{}, fmt.Errorf("%w: row-level security may hide the step from the worker's role: %s", consumer.ErrPossibleOutage, rowsecurity.Remedy)
+	}
+	t.checked.Store(false) // row-level security may have been enabled since
 	return row{}, fmt.Errorf("%w: other workers have changed the step %d times", consumer.ErrContention, tries)
 }
 

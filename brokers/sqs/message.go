@@ -1,6 +1,7 @@
 package sqs
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/snsid"
 )
 
 // Message attributes that a [Publisher] sets and a [Source] reads.
@@ -34,17 +36,22 @@ const headerSNSID = "sns-message-id"
 
 // AssignedID is a [consumer.IDFunc] that returns the MessageId assigned by SNS, for a message in an
 // SNS envelope, or else by SQS. It recognizes redeliveries by either service,
-// but a producer's retry or a redrive gets a new one and takes effect again.
+// but a producer's retry or a redrive gets a new one and takes effect again. For a message from
+// SNS, package inbox records both IDs.
 func AssignedID(m *consumer.Message) (string, error) {
 	raw, ok := m.Raw.(*types.Message)
 	if !ok {
 		return "", fmt.Errorf("%w: it did not come directly from SQS", consumer.ErrNoID)
 	}
-	// Without an envelope, the header was forwarded from another message.
-	if id := m.Headers.Get(headerSNSID); id != "" && raw.MessageAttributes[headerSNSID].DataType == nil {
-		return id, nil
+	return cmp.Or(snsID(raw, m.Headers.Get(headerSNSID)), aws.ToString(raw.MessageId)), nil
+}
+
+// snsID returns header, the value of headerSNSID, unless it was forwarded from another message.
+func snsID(raw *types.Message, header string) string {
+	if raw.MessageAttributes[headerSNSID].DataType != nil {
+		return ""
 	}
-	return aws.ToString(raw.MessageId), nil
+	return header
 }
 
 func decode(queue string, raw *types.Message) *consumer.Message {
@@ -68,6 +75,9 @@ func decode(queue string, raw *types.Message) *consumer.Message {
 	}
 	if attributes[AttributeID] == nil { // otherwise the sender meant an envelope as the payload
 		m.Body = openSNS(m.Body, attributes)
+	}
+	if id := snsID(raw, string(attributes[headerSNSID])); id != "" {
+		m.Position = snsid.Position(m.Position, id)
 	}
 	if body, err := decodeBody(m.Body, string(attributes[attributeEncoding])); err != nil {
 		m.Err = fmt.Errorf("sqs: the body does not match the attribute %s: %w", attributeEncoding, err)

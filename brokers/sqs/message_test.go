@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/snsid"
 )
 
 const notification = `{"Type":"Notification","MessageId":"new-in-each-retry","TopicArn":"arn:aws:sns:eu-west-1:1:orders","Message":"{\"cents\":5}",
@@ -31,9 +32,11 @@ func TestAssignedIDIsOptIn(t *testing.T) {
 
 func TestCopiesOfAnSNSNotificationShareTheirAssignedID(t *testing.T) {
 	t.Parallel()
-	id, err := AssignedID(decode("orders", &types.Message{MessageId: aws.String("copy"), Body: aws.String(notification)}))
+	m := decode("orders", &types.Message{MessageId: aws.String("copy"), Body: aws.String(notification)})
+	id, err := AssignedID(m)
 	require.NoError(t, err)
 	require.Equal(t, "new-in-each-retry", id)
+	require.Equal(t, "copy", snsid.InSQS(m.Position, id), "the inbox must also claim the ID that 0.3.0 stored")
 }
 
 func TestOptionalContextNeverFailsAnEvent(t *testing.T) {

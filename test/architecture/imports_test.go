@@ -23,7 +23,7 @@ const (
 // Each constant is a space-separated list of import path patterns, relative to the module.
 // A pattern that ends in "/..." includes subpackages.
 const (
-	base     = " internal/backoff internal/checkpoint internal/heartbeat internal/jsontext internal/operation/origin internal/plaintext internal/recovery internal/service internal/sourcelink internal/syncutil internal/validate"
+	base     = " internal/backoff internal/checkpoint internal/heartbeat internal/jsontext internal/operation/origin internal/plaintext internal/recovery internal/service internal/snsid internal/sourcelink internal/syncutil internal/validate"
 	pgx      = " github.com/jackc/pgx/v5/..."
 	kafkaGo  = " github.com/segmentio/kafka-go/..."
 	postgres = " consumer migrations operation internal/operation/... internal/postgres/..." + pgx
@@ -42,9 +42,9 @@ var rules = []rule{
 	{"consumer consumer/internal/..." + base, ""},
 	{".", "brokers ui" + features + postgres},
 
-	{"internal/postgres/pgerr internal/postgres/pgtext internal/postgres/sqlscan internal/postgres/pipeline", pgx},
+	{"internal/postgres/pgerr internal/postgres/pgtext internal/postgres/sqlscan internal/postgres/pipeline internal/postgres/rowsecurity", pgx},
 	{"internal/postgres/layout", "internal/postgres/pgerr internal/postgres/pgtext internal/postgres/pipeline" + pgx},
-	{"internal/postgres/pgtx internal/postgres/indexes migrations", "internal/postgres/indexes internal/postgres/layout internal/postgres/pgtx internal/postgres/pgerr internal/postgres/pgtext" + pgx},
+	{"internal/postgres/pgtx internal/postgres/indexes migrations", "internal/postgres/indexes internal/postgres/layout internal/postgres/pgtx internal/postgres/pgerr internal/postgres/pgtext internal/postgres/rowsecurity" + pgx},
 	{"operation", "consumer"},
 	{"internal/postgres/sandbox", "outbox" + postgres},
 	{"internal/postgres/... internal/operation/...", postgres},

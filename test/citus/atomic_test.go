@@ -143,13 +143,29 @@ func TestUnsafeLayoutsAreRejected(t *testing.T) {
 	require.NoError(t, f.in.Check(ctx, plan))
 }
 
-// A table can be distributed at any time, so the check must not wait for the first one.
-func TestUnprotectedSchemaIsRejectedBeforeAnyTableIsDistributed(t *testing.T) {
+func TestTableDistributedWhileAnUnprotectedWorkerRuns(t *testing.T) {
 	f := newFixture(t, false)
 	f.MustExec(t, "drop table %s.ledger; drop table %s.two_phase; drop function %s.two_phase cascade")
 	require.Zero(t, f.Int(t, "select count(*) from pg_dist_partition"), "the test needs a cluster without other tables")
+	f.MustExec(t, "create table %s.bookings (id text)")
+	require.NoError(t, f.in.Check(t.Context(), plan))
+	book := func(id string) error {
+		_, err := f.in.Process(t.Context(), plan.Subscriber, []*consumer.Message{{ID: id}}, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+			_, err := tx.Exec(ctx, f.SQL("insert into %s.bookings values ($1)"), id)
+			return err
+		})
+		return err
+	}
+	require.NoError(t, book("before"))
 
-	require.ErrorContains(t, f.in.Check(t.Context(), plan), "do not force two-phase commit")
+	f.MustExec(t, "select create_distributed_table('%s.bookings', 'id')")
+	err := book("after")
+	require.ErrorIs(t, err, consumer.ErrOutage)
+	require.ErrorContains(t, err, "do not force two-phase commit")
+
+	f.MustExec(t, "select %s.enable_citus()")
+	require.NoError(t, book("after"))
+	require.Equal(t, 2, f.Int(t, "select count(*) from %s.bookings"))
 }
 
 func TestSchemaNameThatNeedsQuotes(t *testing.T) {

@@ -35,7 +35,7 @@ var outboxMutants = []mutant{
 		"s.guard.revealScheduled(sql)", "", "./outbox", "HandlerCancels"},
 	{"outbox: a cancellation misses an event of its batch", "internal/postgres/txguard/guard.go",
 		"g.queued = g.events.appendScheduled(g.queued)", "", "./outbox", "HandlerCancels"},
-	{"outbox: row-level security hides events unnoticed", "outbox/row_security.go",
+	{"outbox: row-level security hides events unnoticed", "internal/postgres/rowsecurity/rowsecurity.go",
 		"return removed || (guarded && !read)", "return removed && guarded && !read", "./outbox", "RowSecurity"},
 	{"outbox: the events beside a failing one are blamed", "outbox/suspects.go",
 		"return e.alone && othersSucceeded && record.strikes >= maxStrikes && time.Since(record.since) >= minSuspicion",

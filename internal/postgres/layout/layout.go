@@ -55,25 +55,34 @@ func Read(ctx context.Context, db DB, schema string) (l Layout, err error) {
 }
 
 // Unprotected returns a comma-separated list of the tables whose writes do not force two-phase commit.
-// The server must be Citus. The function enable_citus has the same list of tables.
+// The server must be Citus.
 func Unprotected(ctx context.Context, db DB, schema string) (tables string, err error) {
-	err = db.QueryRow(ctx, `select coalesce(string_agg(relname::text, ', ' order by relname), '') from `+inSchemaSQL+`
+	err = db.QueryRow(ctx, unprotectedSQL("$1"), pgx.QueryExecModeExec, schema).Scan(&tables)
+	return tables, err
+}
+
+// unprotectedSQL takes the schema as an SQL expression. The function enable_citus has the same list of tables.
+func unprotectedSQL(schema string) string {
+	return `select coalesce(string_agg(relname::text, ', ' order by relname), '')
+from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace and n.nspname = ` + schema + `::pg_catalog.name
 where relname in ('processed_messages', 'failed_messages', 'outbox', 'outbox_scheduled', 'api_idempotency', 'timeline', 'entity_versions')
 	and not (exists (select from pg_catalog.pg_dist_partition join pg_catalog.pg_class t on t.oid = logicalrelid
 			where t.relnamespace = n.oid and t.relname = 'two_phase')
 		and (exists (select from pg_catalog.pg_trigger where tgrelid = c.oid and tgname = 'two_phase' and tgenabled in ('O', 'A'))
-			or exists (select from pg_catalog.pg_attrdef where adrelid = c.oid and pg_catalog.pg_get_expr(adbin, adrelid) like '%two_phase_now()')))`,
-		pgx.QueryExecModeExec, schema).Scan(&tables)
-	return tables, err
+			or exists (select from pg_catalog.pg_attrdef where adrelid = c.oid and pg_catalog.pg_get_expr(adbin, adrelid) like '%two_phase_now()')))`
 }
 
-// managedSQL takes (schema, names). It returns whether Citus has a data node or manages a table, and which
-// of the named ones it manages in an unsupported way. That includes a distribution column of a domain type, in which
+const protectRemedy = "register the coordinator with citus_set_coordinator_host, " +
+	"then call migrations.Apply or run `ackafter migrate` as the owner of the tables (see docs/scaling.md)"
+
+// UnprotectedWarning is for a schema with [Unprotected] tables that passes [Check], because no table is distributed.
+const UnprotectedWarning = "Citus is installed, and writes to the library's tables do not force two-phase commit, " +
+	"so processing will pause when a table is distributed: " + protectRemedy
+
+// managedSQL takes (schema, names). It returns whether Citus manages any table, and which of the named
+// ones it manages in an unsupported way. That includes a distribution column of a domain type, in which
 // Citus does not find rows by equality.
-//
-// A data node is enough, because a table can then be distributed at any time, under a running worker.
-const managedSQL = `select exists (select from pg_catalog.pg_dist_partition) or exists (select from pg_catalog.pg_dist_node where groupid > 0),
-	coalesce(string_agg(relname::text, ', ' order by relname), '')
+const managedSQL = `select exists (select from pg_catalog.pg_dist_partition), coalesce(string_agg(relname::text, ', ' order by relname), '')
 from ` + inSchemaSQL + ` join pg_catalog.pg_dist_partition on logicalrelid = c.oid
 where relname = any (string_to_array($2::text, ',')) and not (relname = 'processed_messages' and partmethod = 'h'
 	and not exists (select from pg_catalog.pg_attribute where attrelid = c.oid
@@ -99,8 +108,7 @@ func Check(ctx context.Context, db DB, schema string, tables func() string) erro
 	if err != nil || names == "" {
 		return err
 	}
-	return fmt.Errorf("%w: in schema %q, writes to %s do not force two-phase commit: register the coordinator with citus_set_coordinator_host, "+
-		"then call migrations.Apply or run `ackafter migrate` as the owner of the tables (see docs/scaling.md)", ErrUnsafe, schema, names)
+	return fmt.Errorf("%w: in schema %q, writes to %s do not force two-phase commit: %s", ErrUnsafe, schema, names, protectRemedy)
 }
 
 // AddLockTimeout adds statements that set the lock timeout of a transaction block on the data nodes

@@ -113,9 +113,14 @@ func IsConfig(err error) bool {
 // the role may not use. The usual cause is code deployed before its migration or grant.
 func IsUndefinedOrDenied(err error) bool {
 	if Is(err, InsufficientPrivilege) {
-		return routine(err) != "ExecWithCheckOptions" // row-level security rejects a row with the same code
+		return !IsRowRejected(err)
 	}
 	return Is(err, UndefinedTable, UndefinedColumn, UndefinedFunction, UndefinedObject, InvalidSchemaName)
+}
+
+// IsRowRejected reports whether row-level security rejected a row. The code is that of a missing privilege.
+func IsRowRejected(err error) bool {
+	return Is(err, InsufficientPrivilege) && routine(err) == "ExecWithCheckOptions"
 }
 
 // IsStalePlan reports whether a migration changed the result type of a prepared statement. pgx

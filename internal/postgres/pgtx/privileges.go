@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/rowsecurity"
 )
 
 // ErrPrivileges is wrapped by the error of [CheckPrivileges]. It matches pgerr.IsConfig.
@@ -99,8 +100,11 @@ func (c Catalog) canOnAnyColumn(privilege, table string) bool {
 }
 
 // WithRemedy adds the remedy to an error from one of the library's own statements, if a table or a
-// privilege is missing. It returns any other error, including nil, unchanged.
+// privilege is missing or a policy rejects a row. It returns any other error, including nil, unchanged.
 func WithRemedy(err error, schema string, needed Grants) error {
+	if pgerr.IsRowRejected(err) {
+		return fmt.Errorf("%w: %s", err, rowsecurity.Remedy)
+	}
 	switch pgerr.Code(err) {
 	case pgerr.UndefinedTable, pgerr.UndefinedColumn, pgerr.InvalidSchemaName:
 		return fmt.Errorf("%w: %s", err, migrateRemedy)

@@ -10,6 +10,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
+	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/indexes"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
@@ -76,11 +77,20 @@ func (c *checker) workers(ctx context.Context) error {
 		return err
 	}
 	err = in.Check(ctx, consumer.Plan{Subscriber: horizon.CheckSubscriber, Workers: 1, MaxBatch: 1, HandlerTimeout: c.HandlerTimeout, Horizon: c.Horizon,
-		Warn: func(problem string) { c.addf(Problem, "%s", problem) }})
+		Warn: c.addWarning})
 	if err == nil {
 		c.addf(OK, "a worker can start with this role: privileges, synchronous_commit and timeouts are valid")
 	}
 	return err
+}
+
+// addWarning reports a worker's startup warning. One about a future change of the database is only a note.
+func (c *checker) addWarning(warning string) {
+	if warning == layout.UnprotectedWarning {
+		c.addf(Note, "%s", warning)
+		return
+	}
+	c.addf(Problem, "%s", warning)
 }
 
 // commits checks commit durability for roles that do not run a worker.
