@@ -9,7 +9,7 @@ BENCH ?= ./consumer/... ./inbox/...
 MUTANTS ?=
 # How long make soak keeps up the load.
 SOAK ?= 10m
-# What make bench measures, such as: make bench BENCH_FLAGS='-brokers rabbitmq -rounds 1'
+# What make bench measures, such as: make bench BENCH_FLAGS='-contests throughput -brokers kafka'
 BENCH_FLAGS ?= -write
 
 # -trimpath lets all clones and temporary copies share the build cache.
@@ -72,7 +72,7 @@ test-versions: $(services) ## Test on other versions of the servers, and write d
 	$(services) -install $(test_packages) run -- go run ./internal/cmd/versions $(VERSIONS)
 
 .PHONY: bench
-bench: $(services) bench-parts ## Compare with hand-written loops and with Watermill, and write docs/benchmarks.md (half an hour)
+bench: $(services) bench-parts ## Compare with hand-written loops, Watermill, River and DBOS, and update the manual (half an hour)
 	go -C bench build -o ../bin/bench .
 	cd bench && ../$(services) run -- ../bin/bench $(BENCH_FLAGS)
 
@@ -83,7 +83,7 @@ bench-parts: $(services) ## Run the BenchmarkCompare benchmarks of all modules
 .PHONY: bench-quick
 bench-quick: $(services) ## Run a small version of make bench without saving the results
 	go -C bench build -o ../bin/bench .
-	cd bench && ../$(services) run -- ../bin/bench -rounds 2 -scale 0.2 -skip old-rows-10m,uuidv7-old-10m
+	cd bench && ../$(services) run -- ../bin/bench -rounds 5 -scale 0.5 -skip old-rows-10m,uuidv7-old-10m
 
 .PHONY: microbench
 microbench: $(services) bench-parts ## Run the Go benchmarks

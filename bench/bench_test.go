@@ -10,6 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 func TestMain(m *testing.M) {
@@ -23,43 +24,75 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Each case must pass the audit with a small number of messages.
-func TestCases(t *testing.T) {
+// Each case must pass the audit with a small number of messages. A usual run tries each with one broker.
+func TestContests(t *testing.T) {
 	servers.RequireShared(t, "DATABASE_URL")
-	brokers := []string{"rabbitmq", "kafka"}
-	for _, broker := range brokers {
-		o := options{cases: caseNames(), workers: []string{"2"}, scale: 0.001}
-		for n, c := range selected(o, broker) {
-			if !slices.Contains(testmain.Variants(n, brokers), broker) {
-				continue
-			}
-			t.Run(c.String(), func(t *testing.T) {
+	tried := map[string]bool{}
+	for _, h := range slices.Backward(selectHeats(options{rounds: turns.MinRounds, scale: 0.02})) {
+		h.Spare = 10
+		if !testmain.Full() {
+			h.Cases = slices.DeleteFunc(h.Cases, func(c benchCase) bool { return tried[c.Name] || !usuallyTried(c) })
+		}
+		for i, c := range h.Cases {
+			tried[c.Name] = true
+			h.Cases[i].OldRows = min(c.OldRows, 1000)
+		}
+		if len(h.Cases) > 0 {
+			t.Run(h.String(), func(t *testing.T) {
 				t.Parallel()
-				servers.RequireShared(t, map[string]string{"rabbitmq": "AMQP_URL", "kafka": "KAFKA_BROKERS"}[broker])
-				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-				defer cancel()
-				db, err := openDatabase(ctx)
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer db.close()
-				b, err := openBroker(broker)
-				if err != nil {
-					t.Fatal(err)
-				}
-				c.OldRows, c.Warm = min(c.OldRows, 1000), 20
-				m, err := measure(ctx, db, b, c, o)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if m.PerSecond <= 0 || m.Allocs <= 0 || m.PeakMemory <= 0 || (c.Rate > 0) != (m.P99 > 0) {
-					t.Errorf("%+v", m)
-				}
-				if err := db.dropOldRows(ctx); err != nil {
-					t.Error(err)
-				}
+				testHeat(t, h)
 			})
 		}
+	}
+}
+
+// usuallyTried selects a broker and a number of workers for one case of each kind, handler and workload.
+func usuallyTried(c benchCase) bool {
+	return slices.Contains(map[string][]string{
+		"rabbitmq ×1": {"app-queued", "watermill-1ms", "duplicates-only", "failing-1", "refused-1", "queueone", "latency-100"},
+		"rabbitmq ×4": {"hand", "group-ceiling", "maxbatch-100"},
+		"kafka ×1":    {"rewind-1", "no-heartbeats-1", "hot-key-1ms", "behind-1ms", "retried-1ms", "uuidv7-old-10m", "ackafter-workers", "river-tuned", "dbos-tuned"},
+		"kafka ×4":    {"watermill", "queued-ceiling", "batchhandler"},
+	}[fmt.Sprintf("%s ×%d", c.Broker, c.Workers)], c.Name)
+}
+
+func testHeat(t *testing.T, h heat) {
+	servers.RequireShared(t, map[string]string{"rabbitmq": "AMQP_URL", "kafka": "KAFKA_BROKERS"}[h.Broker])
+	db, err := openDatabase(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.close()
+	result, err := measure(t.Context(), db, h)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, got := range result.Cases {
+		c := h.Cases[i]
+		counted := got.Trips > 0 && got.Statements > 0
+		if got.PerSecond.Value <= 0 || got.Allocs <= 0 || (c.Rate > 0) != (got.P99 > 0) || (!counted && c.Kind != kindApp) {
+			t.Errorf("%+v", got)
+		}
+	}
+}
+
+func TestContestsNameExistingCases(t *testing.T) {
+	t.Parallel()
+	for _, c := range allContests() {
+		for _, q := range c.comparisons {
+			if !slices.Contains(caseNames(), q.name) || !slices.Contains(caseNames(), q.baseline) {
+				t.Errorf("%s compares %s with %s, and one of them does not exist", c.name, q.name, q.baseline)
+			}
+		}
+	}
+}
+
+func TestMiddleOfATurnExcludesWaitsAtItsEnds(t *testing.T) {
+	t.Parallel()
+	at := func(seconds int64, settled int) mark { return mark{time.Unix(seconds, 0), settled} }
+	l := lap{size: 100, start: at(0, 0), early: at(4, 10), late: at(6, 90), end: at(10, 100)}
+	if whole, middle := l.perSecond(false), l.perSecond(true); whole != 10 || middle != 40 {
+		t.Errorf("the rates are %v and %v, want 10 and 40", whole, middle)
 	}
 }
 
@@ -78,6 +111,6 @@ func TestAuditFails(t *testing.T) {
 	}
 	defer func() { _ = db.drop(context.Background(), schema) }()
 	if err := db.audit(t.Context(), schema, expected{effects: 1}); err == nil {
-		t.Error("an effect is missing, and nobody has noticed")
+		t.Error("an effect is missing, and the audit passed")
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -21,7 +22,7 @@ type broker interface {
 	// feeds returns one feed per worker for the hand-written loops.
 	feeds(ctx context.Context, queue string, workers int) ([]feed, error)
 	// watermill calls handle for each message until ctx is canceled.
-	watermill(ctx context.Context, queue string, workers int, handle func(ctx context.Context, body []byte) error) error
+	watermill(ctx context.Context, queue string, workers int, handle watermillHandler) error
 }
 
 // feed buffers one worker's deliveries in a channel, as a tuned hand-written loop would.
@@ -51,16 +52,18 @@ func openBroker(name string) (broker, error) {
 	return nil, fmt.Errorf("there is no broker %q", name)
 }
 
-// next waits for one message and adds those already buffered, up to limit.
-func next(ctx context.Context, f feed, limit int, into []delivery) ([]delivery, error) {
-	select {
-	case d, ok := <-f.messages():
-		if !ok {
-			return nil, fmt.Errorf("the messages have ended")
+// fill waits until into has a delivery, and adds those already buffered, up to limit.
+func fill(ctx context.Context, f feed, limit int, into []delivery) ([]delivery, error) {
+	if len(into) == 0 {
+		select {
+		case d, ok := <-f.messages():
+			if !ok {
+				return nil, errors.New("the broker has ended the subscription")
+			}
+			into = append(into, d)
+		case <-ctx.Done():
+			return nil, ctx.Err()
 		}
-		into = append(into, d)
-	case <-ctx.Done():
-		return nil, ctx.Err()
 	}
 	for len(into) < limit {
 		select {

@@ -1,45 +1,53 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
+	"path/filepath"
 	"runtime/pprof"
-	"slices"
-	"strconv"
-	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
-// childMain runs one case and prints the measurement.
+// turnTimeout includes the consumer's startup in the first turn.
+const turnTimeout = 2 * time.Minute
+
+// work is the state of one case in a child process.
+type work struct {
+	task
+	pool  *pgxpool.Pool
+	sql   statements
+	wire  *wire
+	gate  *gate
+	meter *meter
+	// broken makes the handler fail, and backlogSaved reports that it has done so; see storeBacklog.
+	broken       atomic.Bool
+	backlogSaved bool
+}
+
+// childMain runs one case for as many turns as the parent asks for; see [process].
 func childMain(ctx context.Context) error {
-	var t task
-	if err := json.Unmarshal([]byte(os.Getenv(childVariable)), &t); err != nil {
-		return err
-	}
-	cfg, err := pgxpool.ParseConfig(os.Getenv("DATABASE_URL"))
+	w, err := newWork(ctx)
 	if err != nil {
 		return err
 	}
-	cfg.MaxConns = int32(t.Case.Workers) + 2
-	cfg.ConnConfig.DialFunc = withLatency(cfg.ConnConfig.DialFunc, t.Case.RoundTrip)
-	pool, err := pgxpool.NewWithConfig(ctx, cfg)
+	defer w.pool.Close()
+	b, err := openBroker(w.Case.Broker)
 	if err != nil {
 		return err
 	}
-	defer pool.Close()
-	b, err := openBroker(t.Case.Broker)
-	if err != nil {
-		return err
-	}
-	if t.Profile != "" {
-		f, err := os.Create(t.Profile)
+	if w.Profiles != "" {
+		f, err := os.Create(filepath.Join(w.Profiles, w.Case.Name+".pprof"))
 		if err != nil {
 			return err
 		}
@@ -48,111 +56,81 @@ func childMain(ctx context.Context) error {
 		}
 		defer pprof.StopCPUProfile()
 	}
-	mt := newMeter(t)
-	ctx, cancel := context.WithTimeout(ctx, caseTimeout)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	stopped := make(chan struct{})
 	go func() {
-		select {
-		case <-mt.done:
-			cancel()
-		case <-ctx.Done():
-		}
+		defer close(stopped)
+		cancel(errors.Join(errors.New("the consumer stopped"), w.consume(ctx, b)))
 	}()
-	w := &work{task: t, pool: pool, sql: newStatements(t.Schema), meter: mt}
-	err = w.run(ctx, b)
-	if !mt.complete() {
-		return errors.Join(fmt.Errorf("%d of %d messages were settled", mt.settledSoFar(), t.Messages), err)
+	err = w.takeTurns(ctx)
+	cancel(nil)
+	<-stopped
+	return err
+}
+
+func newWork(ctx context.Context) (*work, error) {
+	var t task
+	if err := json.Unmarshal([]byte(os.Getenv(childVariable)), &t); err != nil {
+		return nil, err
 	}
-	return json.NewEncoder(os.Stdout).Encode(mt.measurement())
-}
-
-// meter counts settled messages. It starts measuring after the warm-up.
-type meter struct {
-	total, warm int
-	done        chan struct{}
-
-	mu                sync.Mutex
-	settled           int
-	began, ended      time.Time
-	first             int // messages settled before the measurement
-	memory, memoryEnd runtime.MemStats
-	cpu, cpuEnd       cpuTimes
-	batches           int // acknowledged
-	latencies         []time.Duration
-	measuresLatency   bool
-}
-
-func newMeter(t task) *meter {
-	return &meter{total: t.Messages, warm: t.Case.Warm, done: make(chan struct{}), measuresLatency: t.Case.Rate > 0}
-}
-
-// add records messages whose effects are committed; bodies may be nil.
-func (m *meter) add(n int, bodies func(i int) []byte) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.settled >= m.total {
-		return
+	w := &work{task: t, sql: newStatements(t.Schema), wire: &wire{}, gate: newGate(t.Case.lanes()), meter: &meter{}}
+	w.wire.setLatency(t.Case.RoundTrip)
+	cfg, err := pgxpool.ParseConfig(os.Getenv("DATABASE_URL"))
+	if err != nil {
+		return nil, err
 	}
-	now := time.Now()
-	if m.measuresLatency && m.settled > m.warm {
-		for i := range n {
-			m.latencies = append(m.latencies, now.Sub(publishedAt(bodies(i))))
+	cfg.MaxConns = int32(cmp.Or(t.Case.Connections, t.Case.Workers+2))
+	cfg.ConnConfig.DialFunc = w.wire.wrap(cfg.ConnConfig.DialFunc)
+	cfg.ConnConfig.OnNotice = inbox.OnNotice
+	if t.Case.Kind == kindRiver && t.Case.Tuned {
+		tuneRiverPlans(cfg)
+	}
+	w.pool, err = pgxpool.NewWithConfig(ctx, cfg)
+	return w, err
+}
+
+func (w *work) takeTurns(ctx context.Context) error {
+	output := json.NewEncoder(os.Stdout)
+	input := bufio.NewScanner(os.Stdin)
+	recorder := &usageRecorder{wire: w.wire}
+	for round := 0; input.Scan(); round++ {
+		if round == turns.WarmUp {
+			recorder.start()
+		}
+		perSecond, err := w.turn(ctx, recorder)
+		if err != nil {
+			return err
+		}
+		if err := output.Encode(perSecond); err != nil {
+			return err
 		}
 	}
-	m.settled += n
-	m.batches++
-	if m.began.IsZero() && m.settled >= m.warm {
-		m.began = now
-		m.first = m.settled
-		m.batches = 0
-		m.cpu = cpuNow()
-		runtime.ReadMemStats(&m.memory)
-	}
-	if m.settled >= m.total {
-		m.ended = now
-		m.cpuEnd = cpuNow()
-		runtime.ReadMemStats(&m.memoryEnd)
-		close(m.done)
-	}
+	return output.Encode(recorder.usage())
 }
 
-func (m *meter) complete() bool { return m.settledSoFar() >= m.total }
-
-func (m *meter) settledSoFar() int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.settled
-}
-
-func (m *meter) measurement() measurement {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	n := float64(m.settled - m.first)
-	out := measurement{
-		PerSecond:  n / m.ended.Sub(m.began).Seconds(),
-		Allocs:     float64(m.memoryEnd.Mallocs-m.memory.Mallocs) / n,
-		Bytes:      float64(m.memoryEnd.TotalAlloc-m.memory.TotalAlloc) / n,
-		PeakMemory: peakMemory(),
-		CPU:        m.cpuEnd.since(m.cpu, n),
-		Batch:      n / float64(max(1, m.batches)),
-	}
-	if k := len(m.latencies); k > 0 {
-		slices.Sort(m.latencies)
-		out.P50 = float64(m.latencies[k/2].Microseconds()) / 1000
-		out.P99 = float64(m.latencies[k*99/100].Microseconds()) / 1000
-	}
-	return out
-}
-
-// peakMemory returns the peak resident set size from /proc. The value from getrusage would
-// include the parent process.
-func peakMemory() int64 {
-	status, _ := os.ReadFile("/proc/self/status")
-	for line := range strings.Lines(string(status)) {
-		if rest, ok := strings.CutPrefix(line, "VmHWM:"); ok {
-			kib, _ := strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(rest), "kB")), 10, 64)
-			return kib << 10
+// turn releases the messages of one turn, waits until they are settled, and returns their rate.
+func (w *work) turn(ctx context.Context, recorder *usageRecorder) (perSecond float64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+	defer cancel()
+	recorder.endPause()
+	release := w.release
+	if w.Case.Stored {
+		if err := w.storeBacklog(ctx); err != nil {
+			return 0, fmt.Errorf("store a backlog: %w", err)
 		}
+		release = w.retryAll
 	}
-	return 0
+	before := w.wire.traffic()
+	l, err := w.meter.time(ctx, w.Case.Turn, release)
+	if err != nil {
+		return 0, err
+	}
+	recorder.addTurn(l, w.wire.traffic().minus(before))
+	return l.perSecond(w.Middle), nil
 }
+
+func (w *work) release(context.Context) error {
+	w.gate.open(w.Case.Turn)
+	return nil
+}
+

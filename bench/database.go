@@ -22,10 +22,7 @@ const subscriber = "bench"
 const notOld = "processed_at > '2001-01-01'"
 
 // database sets up and audits the tables in the parent process.
-type database struct {
-	pool *pgxpool.Pool
-	old  map[bool]string // the prefilled schemas, by benchCase.UUIDv7
-}
+type database struct{ pool *pgxpool.Pool }
 
 func openDatabase(ctx context.Context) (*database, error) {
 	url := os.Getenv("DATABASE_URL")
@@ -33,7 +30,7 @@ func openDatabase(ctx context.Context) (*database, error) {
 		return nil, errors.New("DATABASE_URL is not set: run it by bin/services run --")
 	}
 	pool, err := pgxpool.New(ctx, url)
-	return &database{pool: pool, old: map[bool]string{}}, err
+	return &database{pool: pool}, err
 }
 
 func (d *database) close() { d.pool.Close() }
@@ -46,30 +43,12 @@ func (d *database) exec(ctx context.Context, schema, sql string, args ...any) er
 // prepare creates the tables of a case and returns their schema. The caller must drop the
 // schema even after an error.
 func (d *database) prepare(ctx context.Context, c benchCase, all []order) (string, error) {
-	schema := d.old[c.UUIDv7]
-	if c.OldRows == 0 || schema == "" {
-		schema = "bench_" + strings.ToLower(rand.Text()[:10])
-		if err := migrations.Apply(ctx, d.pool, migrations.Config{Schema: schema}); err != nil {
-			return schema, err
-		}
-		if err := d.exec(ctx, schema, "create table $schema.accounts (id int primary key, balance bigint not null)"); err != nil {
-			return schema, err
-		}
+	schema := "bench_" + strings.ToLower(rand.Text()[:10])
+	if err := migrations.Apply(ctx, d.pool, migrations.Config{Schema: schema, Logger: quiet()}); err != nil {
+		return schema, err
 	}
-	if c.OldRows > 0 && d.old[c.UUIDv7] == "" {
+	if c.OldRows > 0 {
 		if err := d.fill(ctx, schema, c); err != nil {
-			return schema, err
-		}
-		d.old[c.UUIDv7] = schema
-	}
-	statements := []string{
-		"delete from $schema.failed_messages",
-		"delete from $schema.processed_messages where " + notOld,
-		"truncate $schema.accounts",
-		fmt.Sprintf("insert into $schema.accounts select n, 0 from generate_series(0, %d) n", accounts-1),
-	}
-	for _, sql := range statements {
-		if err := d.exec(ctx, schema, sql); err != nil {
 			return schema, err
 		}
 	}
@@ -78,7 +57,15 @@ func (d *database) prepare(ctx context.Context, c benchCase, all []order) (strin
 			return schema, err
 		}
 	}
-	for _, sql := range []string{"vacuum analyze $schema.processed_messages", "vacuum analyze $schema.accounts", "checkpoint"} {
+	statements := []string{
+		"create table $schema.accounts (id int primary key, balance bigint not null)",
+		fmt.Sprintf("insert into $schema.accounts select n, 0 from generate_series(0, %d) n", accounts-1),
+		"vacuum analyze $schema.processed_messages, $schema.accounts",
+	}
+	if c.NoHeartbeats {
+		statements = append(statements, "drop table $schema.workers, $schema.worker_activity, $schema.pauses")
+	}
+	for _, sql := range statements {
 		if err := d.exec(ctx, schema, sql); err != nil {
 			return schema, err
 		}
@@ -118,23 +105,6 @@ func (d *database) fill(ctx context.Context, schema string, c benchCase) error {
 	return nil
 }
 
-// await waits until n messages are processed.
-func (d *database) await(ctx context.Context, schema string, n int) error {
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
-	for {
-		var got int
-		if err := d.pool.QueryRow(ctx, "select count(*) from "+pgx.Identifier{schema, "processed_messages"}.Sanitize()).Scan(&got); err != nil || got >= n {
-			return err
-		}
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
 // audit checks that the measured run produced the expected rows.
 func (d *database) audit(ctx context.Context, schema string, want expected) error {
 	table := func(name string) string { return pgx.Identifier{schema, name}.Sanitize() }
@@ -149,17 +119,10 @@ func (d *database) audit(ctx context.Context, schema string, want expected) erro
 }
 
 func (d *database) drop(ctx context.Context, schema string) error {
-	if schema == "" || schema == d.old[false] || schema == d.old[true] {
+	if schema == "" {
 		return nil
 	}
 	return d.exec(ctx, schema, "drop schema if exists $schema cascade")
-}
-
-func (d *database) dropOldRows(ctx context.Context) (err error) {
-	for _, schema := range d.old {
-		err = errors.Join(err, d.exec(ctx, schema, "drop schema if exists $schema cascade"))
-	}
-	return err
 }
 
 // statements holds the SQL of the hand-written loops.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -71,7 +72,7 @@ func (k apacheKafka) version(context.Context) (string, error) {
 
 func (k apacheKafka) publish(ctx context.Context, topic string, orders []order) error {
 	w := &kafkago.Writer{Addr: kafkago.TCP(k.brokers...), Topic: topic, RequiredAcks: kafkago.RequireAll,
-		Balancer: &kafkago.Hash{}, BatchSize: 500, BatchTimeout: time.Millisecond, BatchBytes: 10 << 20}
+		Balancer: kafkago.BalancerFunc(byAccount), BatchSize: 500, BatchTimeout: time.Millisecond, BatchBytes: 10 << 20}
 	defer func() { _ = w.Close() }()
 	for len(orders) > 0 {
 		n := min(len(orders), 2000)
@@ -85,6 +86,12 @@ func (k apacheKafka) publish(ctx context.Context, topic string, orders []order) 
 		orders = orders[n:]
 	}
 	return nil
+}
+
+// byAccount chooses the partition that is the account's lane; see [gate].
+func byAccount(m kafkago.Message, partitions ...int) int {
+	account, _ := strconv.Atoi(string(m.Key))
+	return account % len(partitions)
 }
 
 func (k apacheKafka) source(topic string) (consumer.Source, consumer.IDFunc, error) {
@@ -139,7 +146,7 @@ func (f *kafkaFeed) ack(ctx context.Context, last delivery, _ bool) error {
 
 func (f *kafkaFeed) close() { _ = f.reader.Close() }
 
-func (k apacheKafka) watermill(ctx context.Context, topic string, _ int, handle func(context.Context, []byte) error) error {
+func (k apacheKafka) watermill(ctx context.Context, topic string, _ int, handle watermillHandler) error {
 	cfg := wkafka.DefaultSaramaSubscriberConfig()
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
 	return runRouter(ctx, 1, func(_ int, router *message.Router) error { // Watermill runs one goroutine per partition

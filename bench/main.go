@@ -1,11 +1,11 @@
 // Bench compares this library with what people use instead, on real servers:
 //
 //	make bench
-//	bin/services run -- bin/bench -brokers rabbitmq -cases hand,maxbatch-100 -rounds 3
+//	make bench BENCH_FLAGS='-contests throughput -brokers kafka -workers 1 -cases hand,maxbatch-1'
 //
-// Each case runs several times in a separate process, interleaved with the others.
-// A measurement counts only if the database passes an audit. The results go to
-// bench/results.json, docs/benchmarks.md and docs/benchmarks.svg.
+// The cases of a contest run in separate processes and take short turns; see package turns. A contest
+// counts only if the database passes an audit. With -write, its results replace the earlier ones in
+// bench/results.json, docs/benchmarks.md, docs/benchmarks.svg and docs/peers.md.
 package main
 
 import (
@@ -20,23 +20,15 @@ import (
 	"syscall"
 )
 
-// options holds the command-line flags.
+// options holds the command-line flags. An empty list selects everything.
 type options struct {
-	brokers, cases []string
-	workers        []string
-	rounds         int
-	scale          float64
-	messages       int
-	accounts       string
-	write          bool
-	profile        string
+	contests, brokers, workers, cases []string
+	skip                              []string
+	rounds                            int
+	scale                             float64
+	write                             bool
+	profiles                          string
 }
-
-// Values of -accounts.
-const (
-	accountsRandom = "random"
-	accountsApart  = "apart"
-)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -54,76 +46,69 @@ func main() {
 }
 
 func parseOptions(args []string) (options, error) {
-	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	brokers := flags.String("brokers", "rabbitmq,kafka", "which brokers")
-	workers := flags.String("workers", "1,4", "how many workers")
-	only := flags.String("cases", "", "which cases; empty means all of them: "+strings.Join(caseNames(), ", "))
-	skip := flags.String("skip", "", "which cases not")
 	var o options
-	flags.IntVar(&o.rounds, "rounds", 5, "how often each case runs")
-	flags.Float64Var(&o.scale, "scale", 1, "how many times the usual number of messages")
-	flags.IntVar(&o.messages, "messages", 0, "messages of each backlog; zero means what suits the case")
-	flags.StringVar(&o.accounts, "accounts", accountsRandom, "which accounts messages change: "+accountsRandom+", or "+accountsApart+", where no two transactions meet")
-	flags.BoolVar(&o.write, "write", false, "write bench/results.json and docs/benchmarks.*")
-	flags.StringVar(&o.profile, "cpuprofile", "", "write a profile of the last child to this file")
+	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
+	list := func(into *[]string, name, usage string, known []string) {
+		choices := strings.Join(known, ", ")
+		flags.Func(name, usage+", separated by commas: "+choices, func(value string) error {
+			for item := range strings.SplitSeq(value, ",") {
+				if !slices.Contains(known, item) {
+					return fmt.Errorf("%q is not one of %s", item, choices)
+				}
+				*into = append(*into, item)
+			}
+			return nil
+		})
+	}
+	list(&o.contests, "contests", "only these contests", contestNames())
+	list(&o.brokers, "brokers", "only these brokers", bothBrokers())
+	list(&o.workers, "workers", "only these numbers of workers", []string{"1", "4"})
+	list(&o.cases, "cases", "only these cases", caseNames())
+	list(&o.skip, "skip", "not these cases", caseNames())
+	flags.IntVar(&o.rounds, "rounds", 0, "turns per case; zero means the contest's own number")
+	flags.Float64Var(&o.scale, "scale", 1, "factor for the number of messages per turn")
+	flags.BoolVar(&o.write, "write", false, "save the results in bench/results.json and in the manual")
+	flags.StringVar(&o.profiles, "cpuprofile", "", "write a CPU profile of each case to this directory")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	o.brokers = list(*brokers)
-	o.workers = list(*workers)
-	o.cases = list(*only)
-	if len(o.cases) == 0 {
-		o.cases = caseNames()
+	if o.write && len(o.cases)+len(o.skip) > 0 {
+		return o, errors.New("-write would remove the other cases from the manual: select with -contests instead of -cases or -skip")
 	}
-	if o.accounts != accountsRandom && o.accounts != accountsApart {
-		return o, fmt.Errorf("-accounts is %s or %s, not %q", accountsRandom, accountsApart, o.accounts)
-	}
-	skipped := list(*skip)
-	for _, name := range slices.Concat(o.cases, skipped) {
-		if !slices.Contains(caseNames(), name) {
-			return o, fmt.Errorf("there is no case %q; there are %s", name, strings.Join(caseNames(), ", "))
-		}
-	}
-	o.cases = slices.DeleteFunc(o.cases, func(name string) bool { return slices.Contains(skipped, name) })
 	return o, nil
 }
 
-func list(s string) []string {
-	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' })
-}
-
-func parentMain(ctx context.Context, args []string) (err error) {
+func parentMain(ctx context.Context, args []string) error {
 	o, err := parseOptions(args)
 	if err != nil {
 		return err
+	}
+	heats := selectHeats(o)
+	if len(heats) == 0 {
+		return errors.New("no contest has that combination of cases, brokers and workers")
 	}
 	db, err := openDatabase(ctx)
 	if err != nil {
 		return err
 	}
 	defer db.close()
-	defer func() { err = errors.Join(err, cleanup(ctx, db.dropOldRows)) }()
-	results := &results{}
-	for round := range o.rounds {
-		for _, brokerName := range o.brokers {
-			b, err := openBroker(brokerName)
-			if err != nil {
-				return err
-			}
-			for _, c := range selected(o, brokerName) {
-				m, err := measure(ctx, db, b, c, o)
-				if err != nil {
-					return fmt.Errorf("round %d, %s: %w", round+1, c, err)
-				}
-				results.add(c, m)
-				fmt.Printf("round %d  %-34s %s\n", round+1, c, m)
-			}
+	setup, err := describeSetup(ctx, db, heats)
+	if err != nil {
+		return err
+	}
+	for _, h := range heats {
+		result, err := measure(ctx, db, h)
+		if err != nil {
+			return fmt.Errorf("%s: %w", h, err)
+		}
+		result.Setup = setup
+		fmt.Printf("\n%s, %d rounds\n%s", h, h.Rounds, result.text())
+		if !o.write {
+			continue
+		}
+		if err := save(result); err != nil {
+			return err
 		}
 	}
-	fmt.Println()
-	fmt.Print(results.text())
-	if !o.write {
-		return nil
-	}
-	return results.write(ctx, db, o)
+	return nil
 }

@@ -1,159 +1,149 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
-
-// childVariable is the environment variable that passes a task to a child process.
-const childVariable = "ACKAFTER_BENCH_CHILD"
-
-func isChild() bool { return os.Getenv(childVariable) != "" }
-
-// task describes the run of one child process.
-type task struct {
-	Case     benchCase
-	Queue    string
-	Schema   string
-	Messages int // total deliveries
-	Profile  string
-}
-
-// measurement is the result that a child process reports.
-type measurement struct {
-	PerSecond  float64
-	P50, P99   float64    // milliseconds from publish to commit
-	Allocs     float64    // per message
-	Bytes      float64    // per message
-	PeakMemory int64      // of the process, bytes
-	CPU        [3]float64 // worker, database and broker: microseconds per message
-	Batch      float64    // messages that were acknowledged at once
-}
-
-func (m measurement) String() string {
-	return fmt.Sprintf("%8.0f msg/s  p50 %6.1f ms  p99 %6.1f ms  %5.0f allocs  %6.0f B  %4d MiB  %4.0f us CPU  batches of %.0f",
-		m.PerSecond, m.P50, m.P99, m.Allocs, m.Bytes, m.PeakMemory>>20, m.CPU, m.Batch)
-}
 
 const (
-	// caseTimeout limits a case, excluding its preparation.
-	caseTimeout = 3 * time.Minute
-	// prepareTimeout allows time to insert 10 million rows.
-	prepareTimeout = 15 * time.Minute
-	cleanupLimit   = time.Minute
+	// heatTimeout allows time to insert 10 million rows twice.
+	heatTimeout    = 30 * time.Minute
+	cleanupTimeout = time.Minute
+	// turnPause lets the last acknowledgements and deliveries of a turn finish before the next begins.
+	turnPause = 10 * time.Millisecond
 )
 
-// measure runs a case in a process of its own.
-func measure(ctx context.Context, db *database, b broker, c benchCase, o options) (m measurement, err error) {
-	all, want := orders(c)
-	preparing, prepared := context.WithTimeout(ctx, prepareTimeout)
-	defer prepared()
-	schema, err := db.prepare(preparing, c, all)
-	defer func() {
-		err = errors.Join(err, cleanup(ctx, func(ctx context.Context) error { return db.drop(ctx, schema) }))
-	}()
+// measure runs the cases of a heat in turns, and audits their effects.
+func measure(ctx context.Context, db *database, h heat) (result heatResult, err error) {
+	ctx, cancel := context.WithTimeout(ctx, heatTimeout)
+	defer cancel()
+	b, err := openBroker(h.Broker)
 	if err != nil {
-		return m, err
+		return result, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, caseTimeout)
-	defer cancel()
-	queue := "bench-" + strings.ToLower(rand.Text()[:10])
-	if err := b.create(ctx, queue, c.Workers); err != nil {
-		return m, err
-	}
+	var names []string
+	contenders := map[string]*contender{}
 	defer func() {
-		err = errors.Join(err, cleanup(ctx, func(ctx context.Context) error { return b.delete(ctx, queue) }))
+		for _, c := range contenders {
+			err = errors.Join(err, c.close(ctx))
+		}
 	}()
-	backlog := all
-	if c.Rate > 0 {
-		backlog = all[:c.Warm]
-	}
-	if err := b.publish(ctx, queue, backlog); err != nil {
-		return m, err
-	}
-	child := startChild(ctx, task{c, queue, schema, len(all), o.profile})
-	if c.Rate > 0 {
-		if err = db.await(ctx, schema, c.Warm); err == nil {
-			err = publishAtRate(ctx, b, queue, all[c.Warm:], c.Rate)
+	for _, c := range h.Cases {
+		names = append(names, c.Name)
+		contenders[c.Name] = &contender{db: db, broker: b, task: task{Case: c, Middle: h.contest.middle, Profiles: h.Profiles}}
+		if err := contenders[c.Name].prepare(ctx, h); err != nil {
+			return result, fmt.Errorf("prepare %s: %w", c.Name, err)
 		}
+	}
+	if _, err := db.pool.Exec(ctx, "checkpoint"); err != nil { // or a turn would pay for the preparation
+		return result, err
+	}
+	for _, name := range names {
+		if err := contenders[name].start(ctx); err != nil {
+			return result, fmt.Errorf("start %s: %w", name, err)
+		}
+	}
+	rates, err := turns.Run(h.Rounds, names, func(name string) (float64, error) {
+		time.Sleep(turnPause)
+		return contenders[name].turn(ctx)
+	})
+	if err != nil {
+		return result, err
+	}
+	usages := map[string]usage{}
+	for _, name := range names {
+		usages[name], err = contenders[name].finish(ctx)
 		if err != nil {
-			cancel() // stops the child
+			return result, fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	m, childErr := child()
-	if err := errors.Join(err, childErr); err != nil {
-		return m, err
-	}
-	if c.Kind == "broker" {
-		return m, nil
-	}
-	return m, db.audit(ctx, schema, want)
+	return newHeatResult(h, rates, usages), nil
 }
 
-// cleanup runs f with a separate timeout, even if ctx is canceled.
-func cleanup(ctx context.Context, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
-	defer cancel()
-	return f(ctx)
+// contender is the parent's side of one case: its schema, its queue and its process.
+type contender struct {
+	db     *database
+	broker broker
+	task   task
+
+	want        expected
+	unpublished []order    // with a Rate
+	publisher   *publisher // with a Rate
+	process     *process
 }
 
-// startChild returns a function that waits for the child.
-func startChild(ctx context.Context, t task) func() (measurement, error) {
-	self, err := os.Executable()
-	spec, marshalErr := json.Marshal(t)
-	if err := errors.Join(err, marshalErr); err != nil {
-		return func() (measurement, error) { return measurement{}, err }
-	}
-	cmd := exec.CommandContext(ctx, self)
-	cmd.Env = append(os.Environ(), childVariable+"="+string(spec))
-	var out, problems bytes.Buffer
-	cmd.Stdout = &out
-	cmd.Stderr = &problems
-	started := cmd.Start()
-	return func() (m measurement, err error) {
-		if started != nil {
-			return m, started
-		}
-		if err := cmd.Wait(); err != nil {
-			return m, fmt.Errorf("%w: %s", err, problems.String())
-		}
-		return m, json.Unmarshal(out.Bytes(), &m)
-	}
-}
-
-// publishAtRate publishes rate messages per second in small batches.
-func publishAtRate(ctx context.Context, b broker, queue string, all []order, rate int) error {
-	const step = 20 * time.Millisecond
-	ticks := time.NewTicker(step)
-	defer ticks.Stop()
-	n := max(1, rate*int(step)/int(time.Second))
-	p, err := openPublisher(b, queue)
+// prepare creates the schema and fills the queue. The caller must call close, even after an error.
+func (c *contender) prepare(ctx context.Context, h heat) (err error) {
+	workload := c.task.Case
+	n := (turns.WarmUp + h.Rounds) * workload.Turn
+	all := orders(workload, n+h.Spare)
+	c.want = expect(workload, all[:n])
+	c.task.Schema, err = c.db.prepare(ctx, workload, all[:n])
 	if err != nil {
 		return err
 	}
-	defer p.close()
-	for len(all) > 0 {
-		n := min(n, len(all))
-		for i := range all[:n] {
-			all[i].At = time.Now().UnixNano()
-		}
-		if err := p.publish(ctx, all[:n]); err != nil {
-			return err
-		}
-		all = all[n:]
-		select {
-		case <-ticks.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	queue := "bench-" + strings.ToLower(rand.Text()[:10])
+	if err := c.broker.create(ctx, queue, workload.Workers); err != nil {
+		return err
 	}
-	return nil
+	c.task.Queue = queue
+	if workload.Stored {
+		all = all[:workload.Turn]
+	}
+	if workload.Rate == 0 {
+		return c.broker.publish(ctx, queue, all)
+	}
+	c.unpublished = all
+	c.publisher, err = openPublisher(c.broker, queue)
+	return err
+}
+
+func (c *contender) start(ctx context.Context) (err error) {
+	c.process, err = startProcess(ctx, c.task)
+	return err
+}
+
+// turn lets the process handle the messages of one turn, and returns its rate.
+func (c *contender) turn(ctx context.Context) (perSecond float64, err error) {
+	c.process.beginTurn()
+	if workload := c.task.Case; workload.Rate > 0 {
+		if err := c.publisher.publishAtRate(ctx, c.unpublished[:workload.Turn], workload.Rate); err != nil {
+			return 0, err
+		}
+		c.unpublished = c.unpublished[workload.Turn:]
+	}
+	err = c.process.read(&perSecond)
+	return perSecond, err
+}
+
+// finish stops the process, and checks that it has produced the expected rows.
+func (c *contender) finish(ctx context.Context) (usage, error) {
+	u, err := c.process.stop()
+	if err != nil {
+		return u, err
+	}
+	return u, c.db.audit(ctx, c.task.Schema, c.want)
+}
+
+// close removes whatever prepare and start have created, even if ctx is canceled.
+func (c *contender) close(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	if c.process != nil {
+		c.process.kill()
+	}
+	if c.publisher != nil {
+		c.publisher.close()
+	}
+	err := c.db.drop(ctx, c.task.Schema)
+	if c.task.Queue != "" {
+		err = errors.Join(err, c.broker.delete(ctx, c.task.Queue))
+	}
+	return err
 }

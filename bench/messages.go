@@ -30,35 +30,50 @@ const (
 // expected is what the database holds after a case.
 type expected struct{ effects, processed, failed int }
 
-// orders returns the messages of a case, including duplicates, and the expected result.
-// The messages are the same in each round.
-func orders(c benchCase) (all []order, want expected) {
-	now := time.Now() // shared, so that duplicates are identical
+// orders returns n deliveries for a case, including duplicates. They go to its partitions in rotation.
+func orders(c benchCase, n int) []order {
+	now := time.Now()
 	random := rand.New(rand.NewPCG(1, 2))
-	for i := range c.Messages + c.Warm {
+	all := make([]order, 0, n)
+	for i := range n {
 		if c.Duplicates > 0 && i%(100/c.Duplicates) == 1 {
-			all = append(all, all[max(0, len(all)-repeatedAfter)])
+			all = append(all, all[max(0, i-repeatedAfter)])
 			continue
 		}
-		o := order{At: now.UnixNano(), ID: randomID(random), Account: random.IntN(accounts), Amount: 1,
-			Fail: c.Failing > 0 && i%(100/c.Failing) == 50}
+		o := order{At: now.UnixNano(), ID: randomID(random), Amount: 1}
+		o.Fail = c.Failing > 0 && i%(100/c.Failing) == 50
+		if !c.HotKey {
+			o.Account = random.IntN(accounts/c.lanes())*c.lanes() + i%c.lanes()
+		}
 		if c.UUIDv7 { // ten messages per millisecond
 			ms := now.UnixMilli() + int64(i/10)
 			o.ID = fmt.Sprintf("%08x-%04x-7%s-8%s", ms>>16, ms&0xffff, o.ID[15:18], o.ID[20:])
 		}
-		if c.Apart {
-			o.Account = i % accounts
-		}
 		all = append(all, o)
-		want.processed++ // failed messages also have a deduplication record
+	}
+	return all
+}
+
+// expect returns what the database holds after a case has received the deliveries.
+func expect(c benchCase, deliveries []order) (want expected) {
+	seen := map[string]bool{}
+	for _, o := range deliveries {
 		switch {
+		case seen[o.ID]:
 		case o.Fail:
 			want.failed++
 		case !c.AllOld:
 			want.effects++
 		}
+		seen[o.ID] = true
 	}
-	return all, want
+	switch {
+	case c.Stored: // every turn retries the same messages
+		want.processed = c.Turn
+	case c.Kind != kindRiver && c.Kind != kindDBOS: // which keep their own records
+		want.processed = len(seen) // failed messages also have a deduplication record
+	}
+	return want
 }
 
 // randomID returns an ID with the format and index distribution of a UUID.

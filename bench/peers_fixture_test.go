@@ -122,7 +122,7 @@ func (w *peerFixture) router(handle peerHandler, middlewares ...message.HandlerM
 	router.AddMiddleware(middlewares...)
 	sub, err := wamqp.NewSubscriber(wamqp.NewDurableQueueConfig(w.rabbit.url), watermill.NopLogger{})
 	w.must(err)
-	addHandler(router, "payments", w.queue, sub, func(ctx context.Context, _ []byte) error { return handle(ctx, w.db.pool) })
+	addHandler(router, "payments", w.queue, sub, func(ctx context.Context, _ int, _ []byte) error { return handle(ctx, w.db.pool) })
 	ctx, cancel := context.WithCancel(w.ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- router.Run(ctx) }()

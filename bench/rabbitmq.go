@@ -72,7 +72,8 @@ func (r rabbitMQ) publish(ctx context.Context, queue string, orders []order) err
 		confirms := make([]*amqp.DeferredConfirmation, 0, len(orders))
 		for _, o := range orders {
 			c, err := ch.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, amqp.Publishing{
-				DeliveryMode: amqp.Persistent, MessageId: o.ID, CorrelationId: o.key(), ContentType: "application/json", Body: o.body()})
+				DeliveryMode: amqp.Persistent, MessageId: o.ID, CorrelationId: o.key(), ContentType: "application/json",
+				Timestamp: time.Unix(0, o.At), Body: o.body()})
 			if err != nil {
 				return err
 			}
@@ -138,7 +139,7 @@ func (f *rabbitFeed) ack(_ context.Context, last delivery, several bool) error {
 
 func (f *rabbitFeed) close() { _ = f.conn.Close() }
 
-func (r rabbitMQ) watermill(ctx context.Context, queue string, workers int, handle func(context.Context, []byte) error) error {
+func (r rabbitMQ) watermill(ctx context.Context, queue string, workers int, handle watermillHandler) error {
 	cfg := wamqp.NewDurableQueueConfig(r.url)
 	cfg.Consume.Qos.PrefetchCount = prefetch / workers
 	return runRouter(ctx, workers, func(i int, router *message.Router) error {

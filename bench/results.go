@@ -1,174 +1,135 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
-// spread summarizes repeated measurements.
-type spread struct {
-	Median float64 `json:"median"`
-	Min    float64 `json:"min"`
-	Max    float64 `json:"max"`
+// heatResult is one element of bench/results.json.
+type heatResult struct {
+	Contest string        `json:"contest"`
+	Broker  string        `json:"broker"`
+	Workers int           `json:"workers"`
+	Rounds  int           `json:"rounds"`
+	Setup   setup         `json:"setup"`
+	Cases   []caseResult  `json:"cases"`
+	Ratios  []ratioResult `json:"ratios,omitempty"`
 }
 
-func spreadOf(ms []measurement, value func(measurement) float64) spread {
-	var vs []float64
-	for _, m := range ms {
-		vs = append(vs, value(m))
+type caseResult struct {
+	Name      string         `json:"name"`
+	Turn      int            `json:"messages_per_turn"`
+	PerSecond turns.Estimate `json:"messages_per_second"`
+	usage
+}
+
+type ratioResult struct {
+	Name  string      `json:"name"`
+	Ratio turns.Ratio `json:"ratio"`
+	Goal  float64     `json:"goal,omitempty"`
+}
+
+func newHeatResult(h heat, rates turns.Rates, usages map[string]usage) heatResult {
+	r := heatResult{Contest: h.contest.name, Broker: h.Broker, Workers: h.Workers, Rounds: h.Rounds}
+	for _, c := range h.Cases {
+		r.Cases = append(r.Cases, caseResult{c.Name, c.Turn, rates.Rate(c.Name), usages[c.Name]})
 	}
-	slices.Sort(vs)
-	n := len(vs)
-	return spread{(vs[(n-1)/2] + vs[n/2]) / 2, vs[0], vs[n-1]}
-}
-
-// result is one case in bench/results.json.
-type result struct {
-	Broker    string  `json:"broker"`
-	Case      string  `json:"case"`
-	Workers   int     `json:"workers"`
-	Rounds    int     `json:"rounds"`
-	PerSecond spread  `json:"msgs_per_s"`
-	P50       float64 `json:"p50_ms,omitempty"`
-	P99       float64 `json:"p99_ms,omitempty"`
-	Allocs    float64 `json:"allocs_per_message"`
-	Bytes     float64 `json:"bytes_per_message"`
-	PeakRSS   int64   `json:"peak_rss_bytes"`
-	Batch     float64 `json:"messages_per_batch"`
-	// CPU is microseconds per message: of the worker, the database and the broker.
-	CPU [3]float64 `json:"cpu_us_per_message"`
-}
-
-// results gathers measurements, in the order of their first round.
-type results struct {
-	order []benchCase
-	by    map[string][]measurement
-}
-
-func (r *results) add(c benchCase, m measurement) {
-	if r.by == nil {
-		r.by = map[string][]measurement{}
-	}
-	if _, known := r.by[c.String()]; !known {
-		r.order = append(r.order, c)
-	}
-	r.by[c.String()] = append(r.by[c.String()], m)
-}
-
-func (r *results) list() []result {
-	var all []result
-	for _, c := range r.order {
-		ms := r.by[c.String()]
-		median := func(value func(measurement) float64) float64 { return spreadOf(ms, value).Median }
-		res := result{
-			Broker: c.Broker, Case: c.Name, Workers: c.Workers, Rounds: len(ms),
-			PerSecond: spreadOf(ms, func(m measurement) float64 { return m.PerSecond }),
-			Allocs:    median(func(m measurement) float64 { return m.Allocs }),
-			Bytes:     median(func(m measurement) float64 { return m.Bytes }),
-			PeakRSS:   int64(median(func(m measurement) float64 { return float64(m.PeakMemory) })),
-			Batch:     median(func(m measurement) float64 { return m.Batch }),
+	for _, q := range h.contest.comparisons {
+		if rates[q.name] != nil && rates[q.baseline] != nil {
+			r.Ratios = append(r.Ratios, ratioResult{q.name + " / " + q.baseline, rates.Ratio(q.name, q.baseline), q.goal})
 		}
-		for i := range res.CPU {
-			res.CPU[i] = median(func(m measurement) float64 { return m.CPU[i] })
-		}
-		if c.Rate > 0 {
-			res.P50 = median(func(m measurement) float64 { return m.P50 })
-			res.P99 = median(func(m measurement) float64 { return m.P99 })
-		}
-		all = append(all, res)
 	}
-	return all
+	return r
 }
 
-// ratio compares two cases by the median of their per-round ratios.
-type ratio struct {
-	what, base string
-	least      float64 // target
-}
-
-var ratios = []ratio{
-	{"maxbatch-1", "hand", 1.2}, {"maxbatch-1", "watermill", 0}, {"queued-1", "hand", 0},
-	{"maxbatch-100", "watermill", 4.2}, {"queued", "watermill", 12}, {"batchhandler", "watermill", 12},
-	{"maxbatch-100", "group-ceiling", 0.9}, {"queued", "queued-ceiling", 0.9}, {"batchhandler", "queued-ceiling", 0.9},
-	{"duplicates-only", "maxbatch-100", 3}, {"duplicates-10", "maxbatch-100", 0.9},
-	{"failing-1", "maxbatch-100", 0.5}, {"refused-1", "maxbatch-100", 0}, {"old-rows-10m", "maxbatch-100", 0.6},
-	{"uuidv7-old-10m", "uuidv7", 0.9}, {"queueone", "queued", 0.85},
-	{"maxbatch-1-1ms", "watermill-1ms", 0}, {"queued-1ms", "watermill-1ms", 30},
-}
-
-// of computes the ratio within each round, because machine speed varies between rounds.
-func (r *results) of(broker string, workers int, q ratio) (spread, bool) {
-	key := func(name string) string { return benchCase{Broker: broker, Name: name, Workers: workers}.String() }
-	what := r.by[key(q.what)]
-	base := r.by[key(q.base)]
-	var vs []measurement
-	for i := range min(len(what), len(base)) {
-		vs = append(vs, measurement{PerSecond: what[i].PerSecond / base[i].PerSecond})
-	}
-	if len(vs) == 0 {
-		return spread{}, false
-	}
-	return spreadOf(vs, func(m measurement) float64 { return m.PerSecond }), true
-}
-
-func (r *results) text() string {
+// text formats the result for the terminal.
+func (r heatResult) text() string {
 	var b strings.Builder
-	for _, res := range r.list() {
-		fmt.Fprintf(&b, "%-10s %-16s %d  %8.0f msg/s (%.0f to %.0f)", res.Broker, res.Case, res.Workers,
-			res.PerSecond.Median, res.PerSecond.Min, res.PerSecond.Max)
-		if res.P99 > 0 {
-			fmt.Fprintf(&b, "  p50 %.1f ms, p99 %.1f ms", res.P50, res.P99)
+	for _, c := range r.Cases {
+		fmt.Fprintf(&b, "  %-22s %14s msg/s  %6.3f trips  %6.3f statements  %6.2f/s idle  %5.0f allocs  %4d MiB",
+			c.Name, c.rate(), c.Trips, c.Statements, c.Background, c.Allocs, c.PeakRSS>>20)
+		if c.P99 > 0 {
+			fmt.Fprintf(&b, "  p50 %.1f ms  p99 %.1f ms", c.P50, c.P99)
 		}
 		b.WriteByte('\n')
 	}
-	b.WriteByte('\n')
-	for _, line := range r.ratioLines() {
-		b.WriteString(strings.Join(line, "  ") + "\n")
+	for _, q := range r.Ratios {
+		fmt.Fprintf(&b, "  %-42s %v%s\n", q.Name, q.Ratio, q.verdict())
 	}
 	return b.String()
 }
 
-// ratioLines formats the ratios for each broker and worker count.
-func (r *results) ratioLines() [][]string {
-	var lines [][]string
-	var done []string
-	for _, c := range r.order {
-		group := fmt.Sprint(c.Broker, c.Workers)
-		if slices.Contains(done, group) {
-			continue
-		}
-		done = append(done, group)
-		for _, q := range ratios {
-			s, ok := r.of(c.Broker, c.Workers, q)
-			if !ok {
-				continue
-			}
-			lines = append(lines, []string{c.Broker, fmt.Sprint(c.Workers), q.what + " / " + q.base,
-				fmt.Sprintf("%.2f", s.Median), fmt.Sprintf("%.2f to %.2f", s.Min, s.Max)})
-		}
-	}
-	return lines
+// rate returns a text such as "12,300 ±4%", with three significant digits.
+func (c caseResult) rate() string {
+	margin := (c.PerSecond.High - c.PerSecond.Low) / 2 / c.PerSecond.Value
+	return fmt.Sprintf("%s ±%.0f%%", roughly(c.PerSecond.Value), 100*margin)
 }
 
-// write saves the results and the report. The working directory must be bench/.
-func (r *results) write(ctx context.Context, db *database, o options) error {
-	page, err := r.page(ctx, db, o) // first, or the changed files would mark the commit as dirty
+func roughly(value float64) string {
+	unit := 1
+	for value >= float64(1000*unit) {
+		unit *= 10
+	}
+	n := int(value/float64(unit)+0.5) * unit
+	if n < 1000 {
+		return fmt.Sprint(n)
+	}
+	return fmt.Sprintf("%d,%03d", n/1000, n%1000)
+}
+
+func (q ratioResult) verdict() string {
+	switch {
+	case q.Goal == 0:
+		return ""
+	case q.Ratio.Low >= q.Goal:
+		return fmt.Sprintf("; goal %v is met", q.Goal)
+	case q.Ratio.High < q.Goal:
+		return fmt.Sprintf("; goal %v is MISSED", q.Goal)
+	}
+	return fmt.Sprintf("; goal %v is within the interval", q.Goal)
+}
+
+// The working directory is bench/.
+const (
+	resultsPath = "results.json"
+	chartPath   = "../docs/benchmarks.svg"
+)
+
+// save replaces the earlier result of the same heat, and renders the manual from all results.
+func save(r heatResult) error {
+	var all []heatResult
+	data, err := os.ReadFile(resultsPath)
+	if err == nil {
+		err = json.Unmarshal(data, &all)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read %s: %w", resultsPath, err)
+	}
+	all = slices.DeleteFunc(all, func(old heatResult) bool { return compareHeats(old, r) == 0 })
+	all = append(all, r)
+	slices.SortFunc(all, compareHeats)
+	data, err = json.MarshalIndent(all, "", "\t")
 	if err != nil {
 		return err
 	}
-	data, err := json.MarshalIndent(r.list(), "", "\t")
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile("results.json", append(data, '\n'), 0o644); err != nil {
-		return err
-	}
-	if err := os.WriteFile("../docs/benchmarks.svg", []byte(r.chart()), 0o644); err != nil {
-		return err
-	}
-	return os.WriteFile(pagePath, []byte(page), 0o644)
+	return errors.Join(
+		os.WriteFile(resultsPath, append(data, '\n'), 0o644),
+		os.WriteFile(chartPath, []byte(chart(all)), 0o644),
+		updatePages(all))
+}
+
+// compareHeats orders results as their heats run.
+func compareHeats(a, b heatResult) int {
+	return cmp.Or(
+		cmp.Compare(slices.Index(contestNames(), a.Contest), slices.Index(contestNames(), b.Contest)),
+		cmp.Compare(slices.Index(bothBrokers(), a.Broker), slices.Index(bothBrokers(), b.Broker)),
+		cmp.Compare(a.Workers, b.Workers))
 }

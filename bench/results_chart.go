@@ -2,40 +2,32 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
-// charted lists the cases in the chart and their colors.
-var charted = []struct{ name, color string }{
-	{"hand", "#9aa0a6"}, {"watermill", "#9aa0a6"}, {"maxbatch-1", "#1a73e8"}, {"queued-1", "#1a73e8"}, {"maxbatch-100", "#1a73e8"},
-	{"group-ceiling", "#dadce0"}, {"queued", "#1a73e8"}, {"queued-ceiling", "#dadce0"}, {"batchhandler", "#1a73e8"}, {"broker", "#dadce0"},
-}
-
-// chart draws the medians with one worker as bars.
-func (r *results) chart() string {
-	const left, width, bar = 210, 480, 20
+// chart draws the contest "throughput" with one worker: a bar for each rate, and a line for its interval.
+func chart(all []heatResult) string {
+	const left, width, bar = 130, 540, 22
 	var b strings.Builder
 	y := 10
-	for _, broker := range []string{"rabbitmq", "kafka"} {
-		var rows []result
-		most := 1.0
-		for _, c := range charted {
-			for _, res := range r.list() {
-				if res.Broker == broker && res.Case == c.name && res.Workers == 1 {
-					rows = append(rows, res)
-					most = max(most, res.PerSecond.Median)
-				}
-			}
-		}
-		if len(rows) == 0 {
+	for _, r := range all {
+		if r.Contest != "throughput" || r.Workers != 1 {
 			continue
 		}
-		fmt.Fprintf(&b, `<text x="10" y="%d" font-weight="bold">%s, 1 worker, messages per second</text>`+"\n", y+14, broker)
+		most := 1.0
+		for _, c := range r.Cases {
+			most = max(most, c.PerSecond.High)
+		}
+		x := func(rate float64) int { return left + int(rate/most*width) }
+		fmt.Fprintf(&b, `<text x="10" y="%d" font-weight="bold">%s, 1 worker, messages per second</text>`+"\n", y+14, r.Broker)
 		y += 26
-		for _, res := range rows {
-			n := int(res.PerSecond.Median / most * width)
-			fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text><rect x="%d" y="%d" width="%d" height="%d" fill="%s"/><text x="%d" y="%d">%.0f</text>`+"\n",
-				left-8, y+14, res.Case, left, y, max(n, 1), bar-4, colorOf(res.Case), left+n+6, y+14, res.PerSecond.Median)
+		for _, c := range r.Cases {
+			rate := c.PerSecond
+			fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, left-8, y+14, c.Name)
+			fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`, left, y, x(rate.Value)-left, bar-4, colorOf(c.Name))
+			fmt.Fprintf(&b, `<path d="M%d %dH%d" stroke="black"/>`, x(rate.Low), y+9, x(rate.High))
+			fmt.Fprintf(&b, `<text x="%d" y="%d">%s</text>`+"\n", x(rate.High)+6, y+14, roughly(rate.Value))
 			y += bar
 		}
 		y += 16
@@ -44,11 +36,10 @@ func (r *results) chart() string {
 		`<rect width="100%%" height="100%%" fill="white"/>`+"\n%s</svg>\n", y, b.String())
 }
 
+// colorOf returns blue for this library, and gray for the others.
 func colorOf(name string) string {
-	for _, c := range charted {
-		if c.name == name {
-			return c.color
-		}
+	if slices.ContainsFunc(allCases(), func(c benchCase) bool { return c.Name == name && c.Kind == kindRunner }) {
+		return "#4c9aff"
 	}
-	return "black"
+	return "#bdc1c6"
 }

@@ -1,140 +1,137 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
-	"time"
 )
 
-// The results replace the text between two markers. The rest of the page is maintained manually.
+// The text between two markers is generated. The rest of a page is maintained manually.
 const (
-	pagePath  = "../docs/benchmarks.md"
-	pageBegin = "<!-- begin generated: make bench -->\n"
-	pageEnd   = "<!-- end generated -->\n"
+	blockBegin = "<!-- begin generated: make bench, %s -->\n"
+	blockEnd   = "<!-- end generated -->\n"
 )
 
-// accountsNote says what -accounts means for the figures.
-var accountsNote = map[string]string{
-	accountsRandom: "Accounts are random and serve as message keys, so workers do not contend for rows.",
-	accountsApart:  "Neighboring messages change different accounts, so workers do not contend for rows.",
+func pagePaths() []string { return []string{"../docs/benchmarks.md", "../docs/peers.md"} }
+
+func updatePages(all []heatResult) error {
+	for _, path := range pagePaths() {
+		page, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		updated, err := renderPage(string(page), all)
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		if err := os.WriteFile(path, []byte(updated), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// page renders docs/benchmarks.md.
-func (r *results) page(ctx context.Context, db *database, o options) (string, error) {
-	var postgres string
-	if err := db.pool.QueryRow(ctx, "show server_version").Scan(&postgres); err != nil {
-		return "", err
+// renderPage replaces the generated blocks that page has: one per contest, and one named "setup".
+func renderPage(page string, all []heatResult) (string, error) {
+	blocks := map[string]string{"setup": renderSetup(all)}
+	for _, c := range allContests() {
+		results := slices.DeleteFunc(slices.Clone(all), func(r heatResult) bool { return r.Contest != c.name })
+		blocks[c.name] = renderContest(c, results)
 	}
-	servers := []string{"PostgreSQL " + postgres}
-	for _, name := range o.brokers {
-		broker, err := openBroker(name)
-		if err != nil {
-			return "", err
-		}
-		version, err := broker.version(ctx)
-		if err != nil {
-			return "", err
-		}
-		servers = append(servers, version)
-	}
-	commit, err := exec.CommandContext(ctx, "git", "describe", "--always", "--dirty").Output()
-	if err != nil {
-		commit = []byte("unknown") // not a Git checkout
-	}
-	setup := fmt.Sprintf("Measured on %s at commit %s: %d cores (%s), %s, %s, %s.\n\n%s\n",
-		time.Now().Format(time.DateOnly), strings.TrimSpace(string(commit)), runtime.NumCPU(), processor(),
-		runtime.Version(), strings.Join(servers, ", "), strings.Join(peers(), ", "), accountsNote[o.accounts])
-
-	old, err := os.ReadFile(pagePath)
-	if err != nil {
-		return "", err
-	}
-	before, rest, _ := strings.Cut(string(old), pageBegin)
-	_, after, found := strings.Cut(rest, pageEnd)
-	if !found {
-		return "", fmt.Errorf("%s must contain the markers %q and %q", pagePath, pageBegin, pageEnd)
-	}
-	return before + pageBegin + setup + r.markdownTables() + pageEnd + after, nil
-}
-
-// markdownTables renders the rates, ratios and latencies.
-func (r *results) markdownTables() string {
-	var rates, comparisons, latencies []tableCell
-	for _, res := range r.list() {
-		if res.P99 > 0 {
-			latencies = append(latencies, tableCell{res.Case, res.Broker, fmt.Sprintf("%.1f ms, %.1f ms", res.P50, res.P99)})
+	for name, text := range blocks {
+		begin := fmt.Sprintf(blockBegin, name)
+		before, rest, found := strings.Cut(page, begin)
+		if !found {
 			continue
 		}
-		rates = append(rates, tableCell{res.Case, fmt.Sprintf("%s ×%d", res.Broker, res.Workers),
-			fmt.Sprintf("%.0f (%.0f–%.0f)", res.PerSecond.Median, res.PerSecond.Min, res.PerSecond.Max)})
+		_, after, found := strings.Cut(rest, blockEnd)
+		if !found {
+			return "", fmt.Errorf("the marker %q must be followed by %q", begin, blockEnd)
+		}
+		page = before + begin + text + blockEnd + after
 	}
-	for _, line := range r.ratioLines() {
-		broker := line[0]
-		workers := line[1]
-		name := line[2]
-		median := line[3]
-		span := strings.Replace(line[4], " to ", "–", 1)
-		comparisons = append(comparisons, tableCell{name, broker + " ×" + workers, median + " (" + span + ")"})
-	}
-	return "Columns name the broker and the number of workers. Parentheses show the range over all rounds.\n" +
-		pivot("Messages per second", rates) + pivot("Ratio", comparisons) +
-		pivot("Publish to commit at 500/s (p50, p99)", latencies)
+	return page, nil
 }
 
-type tableCell struct{ row, column, text string }
+// renderSetup lists every distinct value, because contests can be measured separately.
+func renderSetup(all []heatResult) string {
+	var dates, commits, machines, versions []string
+	for _, r := range all {
+		dates = appendNew(dates, r.Setup.Date)
+		commits = appendNew(commits, r.Setup.Commit)
+		machines = appendNew(machines, r.Setup.Machine)
+		versions = appendNew(versions, r.Setup.Versions...)
+	}
+	return fmt.Sprintf("Measured on %s at commit %s, on %s.\nVersions: %s.\n",
+		strings.Join(dates, " and "), strings.Join(commits, " and "), strings.Join(machines, " and "), strings.Join(versions, ", "))
+}
 
-// pivot renders a Markdown table, with rows and columns in the order of their first cells.
-func pivot(title string, cells []tableCell) string {
-	var rows, columns []string
-	texts := map[[2]string]string{}
-	for _, c := range cells {
-		if !slices.Contains(rows, c.row) {
-			rows = append(rows, c.row)
+func appendNew(list []string, values ...string) []string {
+	for _, value := range values {
+		if !slices.Contains(list, value) {
+			list = append(list, value)
 		}
-		if !slices.Contains(columns, c.column) {
-			columns = append(columns, c.column)
+	}
+	return list
+}
+
+func renderContest(c contest, results []heatResult) string {
+	var cases, ratios table
+	for i, r := range results {
+		column := r.Broker
+		if c.workers != nil {
+			column += fmt.Sprintf(" ×%d", r.Workers)
 		}
-		texts[[2]string{c.row, c.column}] = c.text
+		for _, result := range r.Cases {
+			if result.P99 > 0 {
+				cases.set(result.Name, column+", p50", fmt.Sprintf("%.1f ms", result.P50))
+				cases.set(result.Name, column+", p99", fmt.Sprintf("%.1f ms", result.P99))
+				continue
+			}
+			cases.set(result.Name, column+", messages/s", result.rate())
+			if c.counts && i == len(results)-1 { // counts hardly depend on the broker
+				cases.set(result.Name, "Round trips per message", fmt.Sprintf("%.3f", result.Trips))
+				cases.set(result.Name, "Statements per message", fmt.Sprintf("%.2f", result.Statements))
+			}
+			if c.background {
+				cases.set(result.Name, "Statements per second between turns", fmt.Sprintf("%.1f", result.Background))
+			}
+		}
+		for _, q := range r.Ratios {
+			ratios.set(q.Name, column, q.Ratio.String())
+		}
+	}
+	return ratios.markdown("Ratio") + cases.markdown("Case") + "\n"
+}
+
+// table has its rows and columns in the order of their first cells. The zero value is empty.
+type table struct {
+	rows, columns []string
+	cells         map[[2]string]string
+}
+
+func (t *table) set(row, column, text string) {
+	if t.cells == nil {
+		t.cells = map[[2]string]string{}
+	}
+	t.rows = appendNew(t.rows, row)
+	t.columns = appendNew(t.columns, column)
+	t.cells[[2]string{row, column}] = text
+}
+
+func (t *table) markdown(title string) string {
+	if len(t.rows) == 0 {
+		return ""
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n| %s | %s |\n|%s\n", title, strings.Join(columns, " | "), strings.Repeat("---|", 1+len(columns)))
-	for _, row := range rows {
+	fmt.Fprintf(&b, "\n| %s | %s |\n|%s\n", title, strings.Join(t.columns, " | "), strings.Repeat("---|", 1+len(t.columns)))
+	for _, row := range t.rows {
 		fmt.Fprintf(&b, "| %s |", row)
-		for _, column := range columns {
-			fmt.Fprintf(&b, " %s |", texts[[2]string{row, column}])
+		for _, column := range t.columns {
+			fmt.Fprintf(&b, " %s |", t.cells[[2]string{row, column}])
 		}
 		b.WriteString("\n")
 	}
 	return b.String()
-}
-
-// processor returns the CPU model from /proc.
-func processor() string {
-	data, _ := os.ReadFile("/proc/cpuinfo")
-	for line := range strings.Lines(string(data)) {
-		if name, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
-			return strings.TrimSpace(value)
-		}
-	}
-	return "unknown"
-}
-
-// peers returns the versions of the compared libraries.
-func peers() []string {
-	info, _ := debug.ReadBuildInfo()
-	var all []string
-	for _, d := range info.Deps {
-		for _, p := range []string{"watermill", "watermill-amqp/v3", "watermill-kafka/v3", "pgx/v5", "amqp091-go", "kafka-go"} {
-			if strings.HasSuffix(d.Path, "/"+p) {
-				all = append(all, strings.TrimPrefix(d.Path, "github.com/")+" "+d.Version)
-			}
-		}
-	}
-	return all
 }

@@ -4,8 +4,11 @@ import (
 	"context"
 
 	"github.com/ThreeDotsLabs/watermill"
+	wkafka "github.com/ThreeDotsLabs/watermill-kafka/v3/pkg/kafka"
 	"github.com/ThreeDotsLabs/watermill/message"
 )
+
+type watermillHandler func(ctx context.Context, partition int, body []byte) error
 
 // runRouter runs a Watermill router with as many subscribers as there are
 // workers: each handles one message at a time.
@@ -22,8 +25,9 @@ func runRouter(ctx context.Context, workers int, add func(i int, r *message.Rout
 	return router.Run(ctx)
 }
 
-func addHandler(router *message.Router, name, topic string, sub message.Subscriber, handle func(context.Context, []byte) error) {
+func addHandler(router *message.Router, name, topic string, sub message.Subscriber, handle watermillHandler) {
 	router.AddConsumerHandler(name, topic, sub, func(m *message.Message) error {
-		return handle(m.Context(), m.Payload)
+		partition, _ := wkafka.MessagePartitionFromCtx(m.Context()) // zero for RabbitMQ
+		return handle(m.Context(), int(partition), m.Payload)
 	})
 }

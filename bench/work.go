@@ -12,75 +12,84 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// work is the state of one case in a child process.
-type work struct {
-	task
-	pool  *pgxpool.Pool
-	sql   statements
-	meter *meter
+// consume runs the consumer of the case until ctx is canceled.
+func (w *work) consume(ctx context.Context, b broker) error {
+	switch w.Case.Kind {
+	case kindRunner:
+		return w.runRunner(ctx, b)
+	case kindApp:
+		return w.runApp(ctx, b)
+	case kindWatermill:
+		return b.watermill(ctx, w.Queue, w.Case.Workers, w.handleForWatermill)
+	case kindRiver:
+		return w.runRiver(ctx, b)
+	case kindDBOS:
+		return w.runDBOS(ctx, b)
+	case kindHandBatches:
+		return w.readFeeds(ctx, b, func(ctx context.Context, ds []delivery) (int, error) { return len(ds), w.handleBatch(ctx, ds) })
+	default:
+		return w.readFeeds(ctx, b, func(ctx context.Context, ds []delivery) (int, error) { return 1, w.handleOne(ctx, ds[0].body) })
+	}
 }
 
-// run consumes until the meter completes and cancels ctx.
-func (w *work) run(ctx context.Context, b broker) error {
-	switch w.Case.Kind {
-	case "ours":
-		return w.ours(ctx, b)
-	case "watermill":
-		return b.watermill(ctx, w.Queue, w.Case.Workers, func(ctx context.Context, body []byte) error {
-			err := w.handleOne(ctx, body)
-			if err == nil {
-				w.meter.add(1, nil)
-			}
-			return err
-		})
+func (w *work) handleForWatermill(ctx context.Context, partition int, body []byte) error {
+	if _, err := w.gate.pass(ctx, partition, 1); err != nil {
+		return err
 	}
+	if err := w.handleOne(ctx, body); err != nil {
+		return err
+	}
+	w.meter.add(1)
+	return nil
+}
+
+// deliveryHandler returns how many of the deliveries it has settled. All of them are acknowledged.
+type deliveryHandler func(context.Context, []delivery) (settled int, err error)
+
+// readFeeds is the hand-written consumer. It runs until ctx is canceled or a loop fails.
+func (w *work) readFeeds(ctx context.Context, b broker, handle deliveryHandler) error {
 	feeds, err := b.feeds(ctx, w.Queue, w.Case.Workers)
 	if err != nil {
 		return err
 	}
-	var workers sync.WaitGroup
-	errs := make([]error, len(feeds))
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for i, f := range feeds {
-		workers.Go(func() {
-			defer cancel() // a failed worker stops the others
-			errs[i] = w.loop(ctx, f)
-		})
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var loops sync.WaitGroup
+	for partition, f := range feeds {
+		for range max(1, w.Case.Concurrency) {
+			loops.Go(func() { cancel(w.loop(ctx, partition, f, handle)) })
+		}
 	}
-	workers.Wait()
+	loops.Wait()
 	for _, f := range feeds {
 		f.close()
 	}
-	return errors.Join(errs...)
+	return context.Cause(ctx)
 }
 
-// loop is the hand-written consumer.
-func (w *work) loop(ctx context.Context, f feed) error {
-	limit := max(1, w.Case.MaxBatch)
-	if w.Case.Kind == "broker" {
-		limit = batchSize
-	}
-	var ds []delivery
+func (w *work) loop(ctx context.Context, partition int, f feed, handle deliveryHandler) error {
+	var waiting []delivery // at the gate
 	for {
 		var err error
-		ds, err = next(ctx, f, limit, ds[:0])
+		waiting, err = fill(ctx, f, max(1, w.Case.MaxBatch), waiting)
 		if err != nil {
 			return err
 		}
-		switch w.Case.Kind {
-		case "hand":
-			err = w.handleOne(ctx, ds[0].body)
-		case "group":
-			err = w.handleBatch(ctx, ds)
-		}
-		if err == nil {
-			err = f.ack(ctx, ds[len(ds)-1], len(ds) > 1)
-		}
+		n, err := w.gate.pass(ctx, partition, len(waiting))
 		if err != nil {
 			return err
 		}
-		w.meter.add(len(ds), nil)
+		settled, err := handle(ctx, waiting[:n])
+		if err != nil {
+			return err
+		}
+		if err := f.ack(ctx, waiting[n-1], n > 1); err != nil {
+			return err
+		}
+		waiting = slices.Delete(waiting, 0, n)
+		if settled > 0 {
+			w.meter.add(settled)
+		}
 	}
 }
 
@@ -139,7 +148,7 @@ func (w *work) handleBatch(ctx context.Context, ds []delivery) (err error) {
 		switch {
 		case !fresh[o.ID]:
 			continue
-		case w.Case.Queued:
+		case w.Case.Handler == styleQueue:
 			statements.Queue(w.sql.update, o.Account, o.Amount)
 		default:
 			if _, err = conn.Exec(ctx, w.sql.update, o.Account, o.Amount); err != nil {
@@ -148,7 +157,7 @@ func (w *work) handleBatch(ctx context.Context, ds []delivery) (err error) {
 		}
 		delete(fresh, o.ID) // a later message with this ID is a duplicate
 	}
-	if !w.Case.Queued {
+	if w.Case.Handler != styleQueue {
 		_, err = conn.Exec(ctx, "commit")
 		return err
 	}

@@ -1,21 +1,31 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
+	"os"
+	"strconv"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/retention"
 )
 
 var errFailing = errors.New("this order fails")
 
-// ours runs an ackafter consumer.
-func (w *work) ours(ctx context.Context, b broker) error {
+// keep is the retention period of the cases that have a cleaner.
+const keep = 30 * 24 * time.Hour
+
+func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+// runRunner runs a runner from consumer.New.
+func (w *work) runRunner(ctx context.Context, b broker) error {
 	source, id, err := b.source(w.Queue)
 	if err != nil {
 		return err
@@ -26,50 +36,86 @@ func (w *work) ours(ctx context.Context, b broker) error {
 	}
 	cfg := consumer.Config[pgx.Tx]{
 		Subscriber: subscriber,
-		Source:     meteredSource{source, w.meter},
+		Source:     meteredSource{source, w},
 		Inbox:      in,
 		MessageID:  id,
 		MaxBatch:   w.Case.MaxBatch,
 		Workers:    w.workersPerStream(),
-		Logger:     slog.New(slog.NewTextHandler(io.Discard, nil)),
+		Rewind:     w.Case.Rewind,
+		Logger:     quiet(),
 	}
-	switch {
-	case w.Case.Batch:
+	if w.Case.Handler == styleBatch {
 		cfg.Batch = consumer.BatchHandlerFunc[pgx.Tx](w.handleSetBased)
-	case w.Case.Queued:
-		queue := inbox.Queue
-		if w.Case.OneRow {
-			queue = inbox.QueueOne
-		}
-		cfg.Handler = consumer.JSON(func(_ context.Context, tx pgx.Tx, o order) error {
-			return queue(tx, w.sql.update, o.Account, o.Amount)
-		})
-	default:
-		cfg.Handler = consumer.JSON(func(ctx context.Context, tx pgx.Tx, o order) error {
-			if o.Fail && w.Case.Refused {
-				return consumer.Permanent(errFailing)
-			}
-			_, err := tx.Exec(ctx, w.sql.update, o.Account, o.Amount)
-			if err == nil && o.Fail {
-				err = consumer.Permanent(errFailing)
-			}
+	} else {
+		cfg.Handler = consumer.JSON(w.handle)
+	}
+	if w.Case.Stored {
+		cfg.Observer.Settled = w.countRetries
+		cfg.RetryPoll = 100 * time.Millisecond // only shortens the wait before the timed part of a turn
+	}
+	var parts []consumer.Runnable
+	if w.Case.Ordered {
+		cfg.KeepOrder = true
+		cfg.Horizon = keep / 2
+		cleaner, err := retention.New(retention.Config{Pool: w.pool, Schema: w.Schema, Keep: keep, Logger: quiet()})
+		if err != nil {
 			return err
-		})
+		}
+		parts = append(parts, cleaner)
 	}
 	runner, err := consumer.New(cfg)
 	if err != nil {
 		return err
 	}
-	return runner.Run(ctx)
+	return consumer.RunAll(ctx, append(parts, runner)...)
 }
 
-// workersPerStream is one for Kafka, which has as many partitions as there are
-// workers.
-func (w *work) workersPerStream() int {
-	if w.Case.Broker == "kafka" {
-		return 1
+// runApp runs an app with its defaults.
+func (w *work) runApp(ctx context.Context, b broker) error {
+	source, _, err := b.source(w.Queue)
+	if err != nil {
+		return err
 	}
-	return w.Case.Workers
+	cfg := ackafter.Config{Schema: w.Schema, Keep: keep, Logger: quiet()}
+	if w.Case.RoundTrip > 0 || w.Case.Connections > 0 {
+		cfg.Pool = w.pool
+	} else {
+		cfg.DatabaseURL = os.Getenv("DATABASE_URL")
+	}
+	app, err := ackafter.Open(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer app.Close()
+	app.Consume(ackafter.Consumer{
+		Name:     subscriber,
+		Source:   meteredSource{source, w},
+		Handler:  consumer.JSON(w.handle),
+		Workers:  w.workersPerStream(),
+		MaxBatch: w.Case.MaxBatch,
+	})
+	return app.Run(ctx)
+}
+
+func (w *work) workersPerStream() int {
+	return cmp.Or(w.Case.Concurrency, w.Case.Workers/w.Case.lanes())
+}
+
+func (w *work) handle(ctx context.Context, tx pgx.Tx, o order) error {
+	if w.broken.Load() || (o.Fail && w.Case.Refused) {
+		return consumer.Permanent(errFailing)
+	}
+	switch w.Case.Handler {
+	case styleQueue:
+		return inbox.Queue(tx, w.sql.update, o.Account, o.Amount)
+	case styleQueueOne:
+		return inbox.QueueOne(tx, w.sql.update, o.Account, o.Amount)
+	}
+	_, err := tx.Exec(ctx, w.sql.update, o.Account, o.Amount)
+	if err == nil && o.Fail {
+		return consumer.Permanent(errFailing)
+	}
+	return err
 }
 
 func (w *work) handleSetBased(ctx context.Context, tx pgx.Tx, ms []*consumer.Message) error {
@@ -87,35 +133,72 @@ func (w *work) handleSetBased(ctx context.Context, tx pgx.Tx, ms []*consumer.Mes
 	return err
 }
 
-// meteredSource counts acknowledgements, which come after the commit.
-type meteredSource struct {
-	consumer.Source
-	meter *meter
+// countRetries meters the messages of a stored backlog, which are not acknowledged a second time.
+func (w *work) countRetries(_ context.Context, settlements []consumer.Settlement) {
+	n := 0
+	for _, s := range settlements {
+		if s.Retried && s.Verdict == consumer.Processed {
+			n++
+		}
+	}
+	if n > 0 {
+		w.meter.add(n)
+	}
 }
 
-// Check implements consumer.Checker.
-func (s meteredSource) Check(ctx context.Context, p consumer.Plan) error {
-	if c, ok := s.Source.(consumer.Checker); ok {
-		return c.Check(ctx, p)
-	}
-	return nil
+// meteredSource passes messages through the gate, and counts acknowledgements, which follow the commit.
+type meteredSource struct {
+	consumer.Source
+	work *work
 }
+
+// Unwrap exposes the optional interfaces of the source.
+func (s meteredSource) Unwrap() consumer.Source { return s.Source }
 
 // Run implements consumer.Source.
 func (s meteredSource) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
 	return s.Source.Run(ctx, func(ctx context.Context, stream consumer.Stream) error {
-		return serve(ctx, meteredStream{stream, s.meter})
+		return serve(ctx, &meteredStream{Stream: stream, work: s.work})
 	})
 }
 
 type meteredStream struct {
 	consumer.Stream
-	meter *meter
+	work    *work
+	waiting []*consumer.Message // at the gate
+}
+
+// Next implements consumer.Stream.
+func (s *meteredStream) Next(ctx context.Context, limit int) ([]*consumer.Message, error) {
+	if len(s.waiting) == 0 {
+		ms, err := s.Stream.Next(ctx, limit)
+		if err != nil {
+			return nil, err
+		}
+		s.waiting = ms
+	}
+	account, err := strconv.Atoi(string(s.waiting[0].Key))
+	if err != nil {
+		return nil, err
+	}
+	n, err := s.work.gate.pass(ctx, account, min(limit, len(s.waiting)))
+	if err != nil {
+		return nil, err
+	}
+	ms := s.waiting[:n:n]
+	s.waiting = s.waiting[n:]
+	return ms, nil
 }
 
 // Ack implements consumer.Stream.
-func (s meteredStream) Ack(ctx context.Context, ms ...*consumer.Message) error {
+func (s *meteredStream) Ack(ctx context.Context, ms ...*consumer.Message) error {
 	err := s.Stream.Ack(ctx, ms...)
-	s.meter.add(len(ms), func(i int) []byte { return ms[i].Body })
+	var delays []time.Duration
+	if s.work.Case.Rate > 0 {
+		for _, m := range ms {
+			delays = append(delays, time.Since(publishedAt(m.Body)))
+		}
+	}
+	s.work.meter.add(len(ms), delays...)
 	return err
 }

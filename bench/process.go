@@ -1,0 +1,101 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+)
+
+// childVariable is the environment variable that passes a task to a child process.
+const childVariable = "ACKAFTER_BENCH_CHILD"
+
+func isChild() bool { return os.Getenv(childVariable) != "" }
+
+// task describes the work of one child process.
+type task struct {
+	Case     benchCase
+	Queue    string
+	Schema   string
+	Middle   bool // see contest.middle
+	Profiles string
+}
+
+// process is a child that runs one case, so that no two cases share a heap or a scheduler. For each line
+// of input, it takes a turn and prints its rate. At the end of its input, it prints its usage and exits.
+type process struct {
+	cmd      *exec.Cmd
+	input    io.WriteCloser
+	output   *json.Decoder
+	problems bytes.Buffer
+}
+
+func startProcess(ctx context.Context, t task) (*process, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	spec, err := json.Marshal(t)
+	if err != nil {
+		return nil, err
+	}
+	p := &process{cmd: exec.CommandContext(ctx, self)}
+	// The variables of DBOS could connect it to its cloud service.
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "DBOS") })
+	p.cmd.Env = append(env, childVariable+"="+string(spec))
+	p.cmd.Stderr = &p.problems
+	p.input, err = p.cmd.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	output, err := p.cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	p.output = json.NewDecoder(output)
+	if err := p.cmd.Start(); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// beginTurn returns no error, because the following read reports why the process has ended.
+func (p *process) beginTurn() { _, _ = fmt.Fprintln(p.input) }
+
+func (p *process) read(response any) error {
+	if err := p.output.Decode(response); err != nil {
+		_ = p.input.Close()
+		return errors.Join(err, p.wait())
+	}
+	return nil
+}
+
+// stop ends the process normally.
+func (p *process) stop() (u usage, err error) {
+	_ = p.input.Close()
+	if err := p.read(&u); err != nil {
+		return u, err
+	}
+	return u, p.wait()
+}
+
+func (p *process) wait() error {
+	if err := p.cmd.Wait(); err != nil {
+		return fmt.Errorf("%w: %s", err, &p.problems)
+	}
+	return nil
+}
+
+// kill ends the process unless it has already been waited for.
+func (p *process) kill() {
+	if p.cmd.ProcessState == nil {
+		_ = p.cmd.Process.Kill()
+		_ = p.cmd.Wait()
+	}
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"time"
+)
+
+// setup says when and on what a heat was measured.
+type setup struct {
+	Date     string   `json:"date"`
+	Commit   string   `json:"commit"`
+	Machine  string   `json:"machine"`
+	Versions []string `json:"versions"`
+}
+
+func describeSetup(ctx context.Context, db *database, heats []heat) (setup, error) {
+	s := setup{
+		Date:    time.Now().Format(time.DateOnly),
+		Commit:  commit(ctx),
+		Machine: fmt.Sprintf("%d cores (%s)", runtime.NumCPU(), processor()),
+	}
+	var postgres string
+	err := db.pool.QueryRow(ctx, `select format('PostgreSQL %s (fsync %s)',
+		split_part(current_setting('server_version'), ' ', 1), current_setting('fsync'))`).Scan(&postgres)
+	if err != nil {
+		return s, err
+	}
+	s.Versions = []string{runtime.Version(), postgres}
+	for _, name := range bothBrokers() {
+		if !slices.ContainsFunc(heats, func(h heat) bool { return h.Broker == name }) {
+			continue
+		}
+		b, err := openBroker(name)
+		if err != nil {
+			return s, err
+		}
+		version, err := b.version(ctx)
+		if err != nil {
+			return s, err
+		}
+		s.Versions = append(s.Versions, version)
+	}
+	s.Versions = append(s.Versions, libraries()...)
+	return s, nil
+}
+
+// commit returns the checkout's commit, marked as dirty if Go code differs from it.
+func commit(ctx context.Context) string {
+	output, err := exec.CommandContext(ctx, "git", "rev-parse", "--short", "HEAD").Output()
+	if err != nil {
+		return "unknown" // not a Git checkout
+	}
+	hash := strings.TrimSpace(string(output))
+	if exec.CommandContext(ctx, "git", "diff", "--quiet", "HEAD", "--", ":/*.go").Run() != nil {
+		return hash + "-dirty"
+	}
+	return hash
+}
+
+// processor returns the CPU model from /proc.
+func processor() string {
+	data, _ := os.ReadFile("/proc/cpuinfo")
+	for line := range strings.Lines(string(data)) {
+		if name, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
+			return strings.TrimSpace(value)
+		}
+	}
+	return "unknown"
+}
+
+// libraries returns the versions of the compared libraries and of the clients.
+func libraries() []string {
+	info, _ := debug.ReadBuildInfo()
+	var all []string
+	for _, name := range []string{
+		"pgx/v5", "amqp091-go", "kafka-go", "watermill", "watermill-amqp/v3", "watermill-kafka/v3", "river", "dbos-transact-golang",
+	} {
+		for _, d := range info.Deps {
+			if strings.HasSuffix(d.Path, "/"+name) {
+				short, _, _ := strings.Cut(name, "/")
+				all = append(all, short+" "+d.Version)
+			}
+		}
+	}
+	return all
+}
