@@ -33,7 +33,7 @@ func (s *Store) Discard(ctx context.Context, subscriber, id, reason string) erro
 
 func checkDiscardReason(reason string) error {
 	if strings.TrimSpace(reason) == "" {
-		return errors.New("failures: Discard needs a reason, for those who look for the message later")
+		return errors.New("failures: Discard needs a reason, which is stored with the message")
 	}
 	if !pgtext.Valid(reason) {
 		return errors.New("failures: Discard: the reason is not valid UTF-8, or holds a NUL byte")

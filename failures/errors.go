@@ -26,10 +26,10 @@ var (
 	ErrChanged = errors.New("failures: another operator has edited the message: review it again")
 	// ErrUnconfirmed means that a change may or may not be durable: during the commit the context
 	// was canceled, the connection was lost, or the wait for a synchronous standby was canceled.
-	ErrUnconfirmed = errors.New("failures: the change is not confirmed: it may be made, and a failover may undo it; " +
+	ErrUnconfirmed = errors.New("failures: the change is not confirmed: it may have been applied, and a failover may undo it; " +
 		"look again once the database answers and its standby has caught up")
 	// ErrNoHistory means that the table operator_actions is missing or inaccessible to the role.
-	ErrNoHistory = errors.New("failures: there is no table to keep original bodies and who did what: " +
+	ErrNoHistory = errors.New("failures: the history table, which keeps original bodies, is missing or inaccessible: " +
 		"run `ackafter migrate` or migrations.Apply, and grant select, insert on operator_actions to this role")
 )
 
@@ -44,7 +44,7 @@ func (s *Store) explain(ctx context.Context, err error) error {
 	schema := pgx.Identifier{s.cfg.Schema}.Sanitize()
 	switch pgerr.Code(err) {
 	case pgerr.LockNotAvailable:
-		return fmt.Errorf("%w: waited %v for it (Config.LockTimeout); try again when the handler has ended: %w",
+		return fmt.Errorf("%w: waited %v for it (Config.LockTimeout); try again when the handler has finished: %w",
 			ErrBusy, s.cfg.LockTimeout, err)
 	case pgerr.UndefinedTable, pgerr.UndefinedColumn, pgerr.InvalidSchemaName:
 		return fmt.Errorf("failures: the tables in schema %s are missing or older than this release: "+

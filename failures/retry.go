@@ -177,7 +177,7 @@ func (s *Store) makeDue(ctx context.Context, tx pgx.Tx, rows []lockedRow) error 
 	q.sql = "update " + s.failed + "\nset next_attempt_at = now()\nwhere ctid = any (" + q.arg(at, "text[]") + "::tid[])"
 	tag, err := tx.Exec(ctx, q.sql, q.params()...)
 	if err == nil && tag.RowsAffected() != int64(len(rows)) {
-		err = fmt.Errorf("of %d messages that were locked, %d could be made due: is there a trigger?", len(rows), tag.RowsAffected())
+		err = fmt.Errorf("of %d messages that were locked, %d were scheduled: check for a trigger on failed_messages", len(rows), tag.RowsAffected())
 	}
 	return err
 }
