@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,16 +91,18 @@ func (c *call) finish(t *targets, retryLater []time.Duration) (outage error) {
 	unsent := map[int64]bool{} // a later event of such a lane must not be retried before it
 	for i, e := range c.entries {
 		e.state = deferred
-		uncounted := c.uncounted(i)
+		var ownFailure error
+		if !unsent[e.lane] {
+			ownFailure = c.blame(i, &t.suspects)
+		}
 		switch {
-		case uncounted != nil && !unsent[e.lane] && t.suspects.blame(e):
-			e.fail(fmt.Errorf("failed repeatedly while other events were published: %w", uncounted), retryLater)
+		case ownFailure != nil:
+			e.fail(fmt.Errorf("failed repeatedly while other events were published: %w", ownFailure), retryLater)
 		case c.fault != nil:
 			outage = c.fault
 		default:
-			if err := c.applyResult(i, t, unsent[e.lane], retryLater); err != nil {
-				outage = err
-			}
+			err := c.applyResult(i, t, unsent[e.lane], retryLater)
+			outage = cmp.Or(err, outage)
 		}
 		if !e.settled() {
 			unsent[e.lane] = true
@@ -120,6 +123,7 @@ func (c *call) finish(t *targets, retryLater []time.Duration) (outage error) {
 func (c *call) applyResult(i int, t *targets, blocked bool, retryLater []time.Duration) (outage error) {
 	e := c.entries[i]
 	p := c.permits[e.target.Name]
+	p.event = e.name()
 	var result error
 	if c.results != nil {
 		result = c.results[i]
@@ -127,11 +131,12 @@ func (c *call) applyResult(i int, t *targets, blocked bool, retryLater []time.Du
 	switch {
 	case result == nil:
 		e.state = confirmed
+		p.accepted = true
 		p.responded = true
 	case errors.Is(result, brokers.ErrBackPressure):
 		p.refusal = result
 	case errors.Is(result, brokers.ErrNotSent):
-	case errors.Is(result, consumer.ErrOutage) && e.target.Concurrency > 0 && t.acceptedRecently():
+	case errors.Is(result, consumer.ErrOutage) && e.target.Concurrency > 0 && t.anyRespondedRecently():
 		p.refusal = result // other receivers work, so only this one pauses
 	case errors.Is(result, consumer.ErrOutage):
 		return result
@@ -146,22 +151,35 @@ func (c *call) applyResult(i int, t *targets, blocked bool, retryLater []time.Du
 	return nil
 }
 
-// uncounted returns the failure of entry i if it would cost no attempt, although that event may have
-// caused it. Back pressure is the state of a target, and only the first event of a call has no reason
-// to remain unsent.
-func (c *call) uncounted(i int) error {
-	switch {
-	case c.canceled:
+// blame returns the failure of entry i if it would normally cost no attempt, but the evidence shows
+// that this event causes it. Otherwise it returns nil.
+func (c *call) blame(i int, s *suspects) error {
+	if c.canceled {
 		return nil
-	case c.fault != nil:
-		return c.fault
-	case c.results == nil || errors.Is(c.results[i], brokers.ErrBackPressure):
-		return nil
-	case errors.Is(c.results[i], consumer.ErrOutage), i == 0 && errors.Is(c.results[i], brokers.ErrNotSent):
-		return c.results[i]
 	}
-	return nil
+	e := c.entries[i]
+	result := c.fault
+	if result == nil && c.results != nil {
+		result = c.results[i]
+	}
+	var isOwn bool
+	switch {
+	case result == nil:
+	case c.fault == nil && errors.Is(result, brokers.ErrBackPressure):
+		isOwn = s.blameForBackPressure(e)
+	case c.fault != nil, errors.Is(result, consumer.ErrOutage):
+		isOwn = s.blame(e)
+	case i == 0 && errors.Is(result, brokers.ErrNotSent): // only the first event has no reason to remain unsent
+		isOwn = s.blame(e)
+	}
+	if !isOwn {
+		return nil
+	}
+	return result
 }
+
+// firstPermit returns the permit for the target of the call's first event.
+func (c *call) firstPermit() *permit { return c.permits[c.entries[0].target.Name] }
 
 // lanes returns the distinct lanes of the call's events.
 func (c *call) lanes() []int64 {

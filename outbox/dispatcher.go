@@ -42,10 +42,11 @@ func New(cfg Config) (*Dispatcher, error) {
 // Config.AbandonTimeout at shutdown. Run may be called only once.
 func (d *Dispatcher) Run(ctx context.Context) (err error) {
 	if d.wake == nil {
-		return errors.New("outbox: make the dispatcher with New")
+		return errors.New("outbox: create the dispatcher with New")
 	}
-	if d.ran.Swap(true) {
-		return errors.New("outbox: Run was called before: make another dispatcher")
+	ranBefore := d.ran.Swap(true)
+	if ranBefore {
+		return errors.New("outbox: Run may be called only once: create another dispatcher")
 	}
 	closeTimeout := d.cfg.AbandonTimeout
 	defer func() {
@@ -70,7 +71,8 @@ func (d *Dispatcher) Run(ctx context.Context) (err error) {
 	}()
 	<-ctx.Done()
 	d.health.lifecycle.Enter(consumer.Draining, nil)
-	if !service.Drain(done, cancelWork, d.cfg.DrainTimeout, d.cfg.AbandonTimeout) {
+	drained := service.Drain(done, cancelWork, d.cfg.DrainTimeout, d.cfg.AbandonTimeout)
+	if !drained {
 		closeTimeout = 100 * time.Millisecond // Close may be waiting for the abandoned call
 		return fmt.Errorf("outbox: a batch was still running %v after its context was canceled (Config.AbandonTimeout), "+
 			"and will be sent again: %T must honor its context", d.cfg.AbandonTimeout, d.cfg.Publisher)
@@ -81,26 +83,23 @@ func (d *Dispatcher) Run(ctx context.Context) (err error) {
 // dispatch runs the dispatcher's goroutines until stop is closed and all calls have been settled.
 func (d *Dispatcher) dispatch(ctx context.Context, stop <-chan struct{}) {
 	r := &relay{
-		cfg: d.cfg, store: d.store, budget: pgtx.BudgetOf(d.cfg.Pool), health: d.health, targets: d.targets, wake: d.Wake,
+		cfg: d.cfg, store: d.store, budget: pgtx.BudgetOf(d.cfg.Pool), health: d.health, targets: d.targets, blocked: &blockedLanes{},
+	}
+	retries := newRetryPoller(r)
+	r.wake = func() {
+		d.Wake()
+		retries.wake()
 	}
 	// Calls that the shutdown interrupts still store their results and release their leases. They get
 	// a fraction of AbandonTimeout, so that an unavailable database does not make Run fail.
 	settleCtx, cancel := syncutil.WithGracePeriod(ctx, d.cfg.AbandonTimeout/5)
 	defer cancel()
 	r.storeResults = func(group []settlement) { r.storeDetached(settleCtx, group) }
-	retriesDue := make(chan struct{}, 1)
 	scheduledDue := make(chan struct{}, 1)
 	settled := make(chan struct{})
-	retries := &retryPoller{
-		store: d.store, relay: r, health: d.health, log: d.cfg.Logger, interval: d.cfg.Poll, due: retriesDue,
-		queue: retryQueue{
-			store: d.store, lease: min(d.cfg.PublishTimeout, time.Hour) + leaseDuration,
-			backlog: &retryBacklog{targets: d.targets, batchSize: d.cfg.BatchSize, waiting: map[string]waitingTopic{}},
-		},
-	}
 	var loops, maintenance sync.WaitGroup
 	maintenance.Go(func() { r.maintain(ctx, settled) })
-	loops.Go(func() { newScheduler(r, d.wake, retriesDue, scheduledDue).run(ctx, stop) })
+	loops.Go(func() { newScheduler(r, d.wake, retries, scheduledDue).run(ctx, stop) })
 	loops.Go(func() { d.moveScheduled(ctx, scheduledDue, stop) })
 	loops.Go(func() { retries.run(ctx, stop) })
 	loops.Wait()
@@ -162,7 +161,8 @@ func (d *Dispatcher) awaitDatabase(ctx context.Context) error {
 		if err == nil || ctx.Err() != nil {
 			return nil
 		}
-		if err = fmt.Errorf("outbox: %w", err); pgerr.IsConfig(err) {
+		err = fmt.Errorf("outbox: %w", err)
+		if pgerr.IsConfig(err) {
 			return err
 		}
 		if d.Health().Reason == "" {

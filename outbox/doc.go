@@ -15,8 +15,11 @@
 // Later events of its lane follow it there while it is being retried. Other lanes are not delayed.
 //
 // A batch calls the publisher once per target (see brokers.Targeter). Events for a paused or busy
-// target stay in the outbox, and an index in memory lets later batches skip them. A slow call is
-// detached: the batch leases its lanes and commits, and the results are stored when they arrive.
+// target stay in their table and cost no write. The dispatcher remembers the first few of each topic.
+// It skips the rest of that topic in SQL, through an index, and reads them only as fast as the target
+// takes them. A restarted dispatcher therefore needs one batch per shard to pass any backlog.
+//
+// A slow call is detached: the batch leases its lanes and commits, and the results are stored when they arrive.
 // Leases only avoid duplicates. Order holds without them, because every dispatcher publishes a lane
 // from its oldest remaining row.
 //

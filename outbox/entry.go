@@ -27,7 +27,9 @@ type entry struct {
 
 	targetErr error // Targeter.Target has panicked
 	alone     bool  // it must be the only event of its call
+	blocked   bool  // an earlier event of its lane is being retried
 	called    bool  // it was passed to the publisher
+	postponed bool  // it is a retry that got no call, and a later due time
 
 	state   entryState
 	failure *failure // set in the state failed
@@ -88,6 +90,8 @@ func (e *entry) storedLane() *int64 {
 
 func (e *entry) settled() bool { return e.state == confirmed || e.state == failed }
 
+func (e *entry) name() eventName { return eventName{e.Topic, e.ID} }
+
 func (e *entry) size() int {
 	n := len(e.Key) + len(e.Body)
 	for _, h := range e.Headers {
@@ -109,6 +113,12 @@ func (e *entry) fail(err error, retryLater []time.Duration) {
 		seconds := backoff.Between(delay, delay+delay/10).Seconds()
 		e.failure.delaySeconds = &seconds
 	}
+}
+
+// waitBehindRetry makes e follow an earlier event of its lane to failed_messages, without an attempt.
+func (e *entry) waitBehindRetry() {
+	e.state = failed
+	e.failure = &failure{reason: consumer.ReasonBehind, text: "an earlier event with its topic and key is being retried"}
 }
 
 // requestedDelay returns the delay of a consumer.RetryAfter in err, or zero.

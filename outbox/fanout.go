@@ -11,96 +11,59 @@ import (
 )
 
 const (
-	// batchWait is how long a batch starts calls and waits for them before it detaches the rest.
+	// batchWait is how long a batch starts calls and waits for them. Calls that take longer are
+	// detached: they continue after the batch has committed.
 	batchWait = 100 * time.Millisecond
 	// laneWait replaces batchWait for targets with Target.Concurrency. It is short because one such
 	// target with a backlog uses the whole wait in each of the 16 shards, and delays all others.
 	laneWait = 20 * time.Millisecond
-	// A call to such a target ends at these limits, because it holds its events while the target hangs.
-	maxLaneEvents, maxLaneBytes = 256, 256 << 10
 )
 
-// fanout divides one batch into calls of the publisher. One goroutine owns it.
+// fanout runs the publisher's calls for one batch, each in its own goroutine, so that a slow target
+// (a queue, partition or webhook receiver) does not delay the others.
+//
+// A batch calls start and then awaitFast. If calls are still running after that, the batch either
+// detaches them or calls awaitAll. When a call is collected, its results are stored in its entries:
+// each becomes confirmed, failed, or deferred to a later batch.
+//
+// Only the batch's goroutine may use a fanout.
 type fanout struct {
 	cfg     *Config
-	targets *targets
+	targets *targets // grants the permit that each call needs
 	health  *health
 
-	byTarget             map[string]*call // for targets without Target.Concurrency; nil if it takes no more events
-	shared, sharedProbes *call
-	planned              []*call            // calls that have their permits
-	queued               map[string][]*call // by target: calls that wait for Target.Concurrency
-	running              map[*call]bool     // the value says whether the batch waits for the call
-	awaited              int
-	finished             chan *call
-	outage               error
+	queued   map[string][]*call // by target name: calls that wait for a permit
+	running  map[*call]bool     // calls that have started and are not collected yet
+	awaited  map[*call]bool     // those of running that awaitFast waits for
+	finished chan *call         // receives each call when the publisher has returned
+
+	outage error // the first failure that no single event or target caused
 }
 
-// start groups the pending entries into calls, and starts those that their targets allow. All other
-// pending entries become deferred.
+// start divides the pending entries into calls, and starts those that their targets allow.
 func (f *fanout) start(ctx context.Context, entries []*entry) {
-	f.queued = map[string][]*call{}
 	f.running = map[*call]bool{}
+	f.awaited = map[*call]bool{}
 	f.finished = make(chan *call, len(entries))
+
 	f.targets.suspects.isolate(entries)
 	for _, e := range entries {
 		f.resolveTarget(e)
 	}
-	f.group(entries)
-	for _, c := range f.planned {
+	f.targets.topics.record(entries)
+
+	plan := planCalls(entries, f.targets, f.cfg.RetryLater)
+	for _, c := range plan.permitted {
 		f.launch(ctx, c)
 	}
-	for name := range f.queued {
-		f.startQueued(ctx, name)
+	f.queued = plan.queued
+	for target := range f.queued {
+		f.startQueued(ctx, target)
 	}
 }
 
-// group assigns a prefix of each lane to one call.
-func (f *fanout) group(entries []*entry) {
-	f.byTarget, f.shared, f.sharedProbes = map[string]*call{}, f.plan(), f.plan()
-	byLane := make(map[int64]*call, len(entries)) // nil if the rest of the lane must wait
-	for _, e := range entries {
-		if e.state != pending {
-			continue
-		}
-		e.state = deferred
-		c, seen := byLane[e.lane]
-		switch {
-		case seen:
-			if !f.canJoin(c, e) {
-				c = nil // two calls must not share a lane
-			}
-		case e.target.Concurrency > 0 || e.alone:
-			c = &call{}
-			f.queued[e.target.Name] = append(f.queued[e.target.Name], c)
-		default:
-			c = f.callFor(e, true)
-		}
-		byLane[e.lane] = c
-		if c != nil {
-			c.entries = append(c.entries, e)
-		}
-	}
-}
-
-// canJoin reports whether e may follow the earlier events of its lane in c, which may be nil.
-func (f *fanout) canJoin(c *call, e *entry) bool {
-	if c == nil || c.probe || e.alone || c.entries[0].alone {
-		return false
-	}
-	if e.target.Concurrency > 0 {
-		return c.entries[0].target == e.target && len(c.entries) < maxLaneEvents && c.size() < maxLaneBytes
-	}
-	return c.entries[0].target == e.target || (c == f.shared && f.callFor(e, false) == c)
-}
-
-func (f *fanout) plan() *call {
-	c := &call{permits: map[string]*permit{}}
-	f.planned = append(f.planned, c)
-	return c
-}
-
-// resolveTarget sets the target of e. A panic fails only the call of that event.
+// resolveTarget asks the publisher for the target of e. If the publisher panics, e gets a call of
+// its own, which fails with that panic.
 func (f *fanout) resolveTarget(e *entry) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -114,96 +77,85 @@ func (f *fanout) resolveTarget(e *entry) {
 	}
 }
 
-// callFor returns the batch's call for the target of e, or nil if the target takes no events.
-func (f *fanout) callFor(e *entry, firstOfLane bool) *call {
-	name := e.target.Name
-	c, known := f.byTarget[name]
-	if known {
-		return c
-	}
-	p, err := f.targets.acquire(e.target)
-	if err != nil && firstOfLane {
-		e.fail(err, f.cfg.RetryLater)
-		return nil
-	}
-	f.byTarget[name] = nil
-	switch {
-	case p == nil:
-		return nil
-	case !e.target.Shared:
-		c = f.plan()
-	case p.probe:
-		c = f.sharedProbes
-	default:
-		c = f.shared
-	}
-	c.permits[name] = p
-	c.probe = p.probe
-	if !p.probe {
-		f.byTarget[name] = c
-	}
-	return c
-}
-
-// startQueued starts as many queued calls as the target allows.
-func (f *fanout) startQueued(ctx context.Context, name string) {
-	for ; len(f.queued[name]) > 0; f.queued[name] = f.queued[name][1:] {
-		c := f.queued[name][0]
-		switch p, err := f.targets.acquire(c.entries[0].target); {
-		case err != nil:
-			c.entries[0].fail(err, f.cfg.RetryLater)
-		case p == nil:
-			return
-		default:
-			c.permits = map[string]*permit{name: p}
-			if p.probe {
-				c.entries = []*entry{c.entries[0]}
-			}
-			f.launch(ctx, c)
+// startQueued starts a target's queued calls until it grants no further permit.
+func (f *fanout) startQueued(ctx context.Context, target string) {
+	for len(f.queued[target]) > 0 {
+		c := f.queued[target][0]
+		first := c.entries[0]
+		granted, unavailable := f.targets.acquire(first.target)
+		if granted == nil && unavailable == nil {
+			return // the target is busy or paused
 		}
+		f.queued[target] = f.queued[target][1:]
+		if unavailable != nil {
+			first.fail(unavailable, f.cfg.RetryLater)
+			continue
+		}
+		if granted.probe { // one event tests whether a paused target has recovered
+			c.entries = []*entry{first}
+		}
+		c.permits = map[string]*permit{target: granted}
+		f.launch(ctx, c)
 	}
 }
 
+// launch starts the goroutine of a call that has its permits.
 func (f *fanout) launch(ctx context.Context, c *call) {
 	if len(c.entries) == 0 {
 		_ = c.finish(f.targets, nil) // only releases the permits
 		return
 	}
-	p := c.permits[c.entries[0].target.Name]
 	for _, e := range c.entries {
 		e.state = inFlight
 		e.called = true
 	}
-	f.running[c] = !p.slow
-	if !p.slow {
-		f.awaited++
+	f.running[c] = true
+	if !c.firstPermit().slow { // waiting for a target that is known to be slow would only delay the batch
+		f.awaited[c] = true
 	}
 	c.began = time.Now()
 	c.done = make(chan struct{})
-	cfg, health, finished := f.cfg, f.health, f.finished // a slow call must not retain the whole batch
-	go func() {
-		defer func() { finished <- c }()
-		c.run(ctx, cfg, health)
-	}()
+	go runAndReport(ctx, c, f.cfg, f.health, f.finished)
 }
 
+// runAndReport is not a method of fanout, because a slow call must not retain the whole batch.
+func runAndReport(ctx context.Context, c *call, cfg *Config, h *health, finished chan<- *call) {
+	defer func() { finished <- c }() // also if the publisher calls runtime.Goexit
+	c.run(ctx, cfg, h)
+}
+
+// collect stores the results of a finished call in its entries, and releases its permits.
 func (f *fanout) collect(c *call) {
-	if f.running[c] {
-		f.awaited--
-	}
 	delete(f.running, c)
-	f.outage = cmp.Or(f.outage, c.finish(f.targets, f.cfg.RetryLater))
+	delete(f.awaited, c)
+	outage := c.finish(f.targets, f.cfg.RetryLater)
+	f.outage = cmp.Or(f.outage, outage)
 }
 
-// awaitFast collects results and starts queued calls for up to batchWait. It returns the calls that
-// are still running.
+// awaitFast collects calls as they finish, and starts queued calls in their place, for up to
+// batchWait or laneWait. It returns the calls that are still running.
 func (f *fanout) awaitFast(ctx context.Context) []*call {
 	wait := batchWait
 	if len(f.queued) > 0 {
 		wait = laneWait
 	}
+	f.collectFor(ctx, wait)
+	for len(f.finished) > 0 {
+		f.collect(<-f.finished)
+	}
+	for c := range f.running {
+		// A call that began just before the timeout says nothing about its target.
+		if time.Since(c.began) > wait/2 {
+			f.targets.markSlow(c.firstPermit())
+		}
+	}
+	return slices.Collect(maps.Keys(f.running))
+}
+
+// collectFor returns when no awaited call is left, or after wait.
+func (f *fanout) collectFor(ctx context.Context, wait time.Duration) {
 	timeout := time.After(wait)
-	for expired := false; f.awaited > 0 && !expired; {
+	for len(f.awaited) > 0 {
 		select {
 		case c := <-f.finished:
 			f.collect(c)
@@ -211,21 +163,12 @@ func (f *fanout) awaitFast(ctx context.Context) []*call {
 				f.startQueued(ctx, c.entries[0].target.Name)
 			}
 		case <-timeout:
-			expired = true
+			return
 		}
 	}
-	for len(f.finished) > 0 {
-		f.collect(<-f.finished)
-	}
-	for c := range f.running {
-		if time.Since(c.began) > wait/2 {
-			f.targets.markSlow(c.permits[c.entries[0].target.Name])
-		}
-	}
-	return slices.Collect(maps.Keys(f.running))
 }
 
-// awaitAll collects the remaining results. It returns false if stop is closed first.
+// awaitAll collects the running calls, and starts no others. It returns false if stop is closed first.
 func (f *fanout) awaitAll(stop <-chan struct{}) bool {
 	for len(f.running) > 0 {
 		select {

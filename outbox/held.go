@@ -1,83 +1,77 @@
 package outbox
 
-import (
-	"cmp"
-	"slices"
-)
-
-// maxHeldLanes limits the memory of a heldIndex. At the limit, its shard reads no new events.
-const maxHeldLanes = 1 << 17
-
-// heldIndex lists the events of one shard that were read but remain in the outbox, because their
-// target is paused or busy, or because they are in flight. Batches skip these rows, so a waiting
-// event costs one read and no write.
+// heldIndex remembers the events of one shard that a batch has read but could not finish, because
+// their target is paused or busy, or because a call for them is still running. These "held" events
+// stay in the outbox table unchanged. The index stores only their sequence values, grouped by lane.
+// A lane is the events of one topic and key, which must be published in order.
 //
-// The index is a cache. It can be reset at any time, and other dispatchers may publish its events.
-// The zero value is empty. It belongs to the shard's running batch, or else to the scheduler.
+// A batch uses the index in three steps:
+//
+//  1. choose selects the oldest events of the lanes whose target can take a call now.
+//  2. The batch reads these rows again and tries to publish them.
+//  3. update removes the events that have left the table, and add records newly held events.
+//
+// The index is only a cache. It may be discarded at any time, and other dispatchers may publish its
+// events. The zero value is empty. It is not safe for concurrent use.
 type heldIndex struct {
 	events map[int64][]heldEvent // by lane, oldest first
-	// Between batches, each lane of events is in one of these.
-	waiting  map[string][]int64 // lanes by target, served round-robin
-	inFlight map[int64]string   // targets by lane
 
-	leased map[int64]bool // the lanes that other dispatchers had leased at the last batch
-
-	floor    int64   // every row below it is in the index
-	skip     []int64 // the rows from floor upward that are in the index
-	lastRead int64
+	// Between batches, each lane of events is in exactly one of these two maps.
+	waiting  map[string][]int64 // by target name: the lanes that wait for it, served round-robin
+	inFlight map[int64]string   // by lane: the target that a running call sends its first event to
 }
 
 type heldEvent struct {
-	seq  int64
-	size int
+	seq  int64 // outbox.seq
+	size int   // in bytes
 }
 
 // selection is the part of a heldIndex that one batch reads again: a prefix of each chosen lane.
 type selection struct {
-	seqs  []int64
+	seqs  []int64 // in order within each lane
 	bytes int
 	lanes map[int64]selectedLane
 }
 
 type selectedLane struct {
 	target string
-	events int
+	events int // the length of the prefix
 }
 
-func (h *heldIndex) empty() bool { return len(h.events) == 0 }
-func (h *heldIndex) full() bool  { return len(h.events) >= maxHeldLanes }
+// capacityFunc returns how many lanes a target can take now, and how many events of each lane.
+type capacityFunc func(target string) (lanes, eventsPerLane int)
 
-// ready requeues the lanes whose call has ended, and reports whether any lane can be published.
-func (h *heldIndex) ready(t *targets, busy func(lane int64) bool) bool {
+// laneCount returns the number of lanes with held events.
+func (h *heldIndex) laneCount() int { return len(h.events) }
+
+// waitsFor reports whether any lane is waiting for the target.
+func (h *heldIndex) waitsFor(target string) bool { return len(h.waiting[target]) > 0 }
+
+// requeue lets the lanes whose call has ended wait for their target again.
+func (h *heldIndex) requeue(stillInFlight func(lane int64) bool) {
 	for lane, target := range h.inFlight {
-		if !h.leased[lane] && !busy(lane) {
+		if !stillInFlight(lane) {
 			delete(h.inFlight, lane)
 			h.waiting[target] = append(h.waiting[target], lane)
 		}
 	}
-	for target := range h.waiting {
-		if lanes, _ := t.capacity(target); lanes > 0 {
-			return true
-		}
-	}
-	return false
 }
 
-// choose selects up to limit events that their targets can take. The caller must pass the result to
-// restore or update, or reset the index.
-func (h *heldIndex) choose(t *targets, limit int) selection {
+// choose selects up to limit events, and about batchBytes, that their targets can take. It takes
+// their lanes out of waiting, so the caller must pass the result to restore or update.
+func (h *heldIndex) choose(capacity capacityFunc, limit int) selection {
 	s := selection{lanes: map[int64]selectedLane{}}
-	hasRoom := func() bool { return len(s.seqs) < limit && s.bytes < batchBytes }
-	for target, queue := range h.waiting {
-		for lanes, perLane := t.capacity(target); lanes > 0 && len(queue) > 0 && hasRoom(); lanes-- {
-			events := h.events[queue[0]]
-			n := 0
-			for ; n < min(len(events), perLane) && hasRoom(); n++ {
-				s.seqs = append(s.seqs, events[n].seq)
-				s.bytes = s.bytes + events[n].size
-			}
-			s.lanes[queue[0]] = selectedLane{target, n}
+	for target, queue := range h.waiting { // in random order, which is fair
+		if !s.hasRoom(limit) {
+			break
+		}
+		lanes, eventsPerLane := capacity(target)
+		for lanes > 0 && len(queue) > 0 && s.hasRoom(limit) {
+			lane := queue[0]
+			events := h.events[lane]
+			s.addLane(lane, target, events[:min(len(events), eventsPerLane)], limit)
 			queue = queue[1:]
+			lanes--
 		}
 		h.waiting[target] = queue
 		if len(queue) == 0 {
@@ -87,10 +81,10 @@ func (h *heldIndex) choose(t *targets, limit int) selection {
 	return s
 }
 
-// restore undoes choose.
+// restore undoes choose, for a batch that did not get the lock of its shard.
 func (h *heldIndex) restore(s selection) {
-	for lane, l := range s.lanes {
-		h.waiting[l.target] = append(h.waiting[l.target], lane)
+	for lane, selected := range s.lanes {
+		h.enqueue(lane, selected.target, false)
 	}
 }
 
@@ -99,51 +93,41 @@ func (h *heldIndex) blocks(lane int64, s selection) bool {
 	return len(h.events[lane]) > s.lanes[lane].events
 }
 
-// update records a committed batch. reread holds the events of s that still existed, and fresh the
-// events read for the first time. No event up to stableSeq can have committed since that read.
-func (h *heldIndex) update(s selection, reread, fresh []*entry, stableSeq int64) {
-	h.replace(s, reread)
-	for _, e := range fresh {
-		if !e.settled() {
-			h.add(e)
-		}
-	}
-	if h.empty() {
-		*h = heldIndex{}
-	} else if len(fresh) > 0 {
-		last := fresh[len(fresh)-1].seq
-		h.lastRead = max(h.lastRead, last)
-		h.floor = max(h.floor, min(last, stableSeq)+1)
-		h.skip = slices.DeleteFunc(h.skip, func(seq int64) bool { return seq < h.floor })
-	}
-}
-
-// replace removes the events of s that have left the outbox, and requeues their lanes.
-func (h *heldIndex) replace(s selection, reread []*entry) {
-	remaining := map[int64][]*entry{}
+// update records what a committed batch did with the events of s. reread holds those that still
+// existed when the batch began. Another dispatcher has published the others.
+func (h *heldIndex) update(s selection, reread []*entry) {
+	unfinished := map[int64][]*entry{}
 	for _, e := range reread {
 		if !e.settled() {
-			remaining[e.lane] = append(remaining[e.lane], e)
+			unfinished[e.lane] = append(unfinished[e.lane], e)
 		}
 	}
-	for lane, l := range s.lanes {
-		kept := remaining[lane]
-		events := h.events[lane][l.events-len(kept):]
-		for i, e := range kept {
-			events[i] = heldEvent{e.seq, e.size()}
-		}
-		h.events[lane] = events
-		switch {
-		case len(events) == 0:
-			delete(h.events, lane)
-		case len(kept) == 0:
-			h.enqueue(lane, l.target, false)
-		default:
-			h.enqueue(lane, cmp.Or(kept[0].target.Name, l.target), kept[0].state == inFlight)
-		}
+	for lane, selected := range s.lanes {
+		h.replacePrefix(lane, selected, unfinished[lane])
 	}
 }
 
+// replacePrefix replaces the selected events of a lane with those of them that are still in the
+// table, and puts the lane back into waiting or inFlight.
+func (h *heldIndex) replacePrefix(lane int64, selected selectedLane, kept []*entry) {
+	removed := selected.events - len(kept)
+	events := h.events[lane][removed:]
+	if len(events) == 0 {
+		delete(h.events, lane)
+		return
+	}
+	for i, e := range kept {
+		events[i] = heldEvent{e.seq, e.size()}
+	}
+	h.events[lane] = events
+	if len(kept) == 0 {
+		h.enqueue(lane, selected.target, false)
+		return
+	}
+	h.enqueue(lane, kept[0].target.Name, kept[0].state == inFlight)
+}
+
+// add appends an event to its lane. Events must be added in the order of their lane.
 func (h *heldIndex) add(e *entry) {
 	if h.events == nil {
 		h.events = map[int64][]heldEvent{}
@@ -154,19 +138,32 @@ func (h *heldIndex) add(e *entry) {
 		h.enqueue(e.lane, e.target.Name, e.state == inFlight)
 	}
 	h.events[e.lane] = append(h.events[e.lane], heldEvent{e.seq, e.size()})
-	h.skip = append(h.skip, e.seq)
 }
 
-func (h *heldIndex) enqueue(lane int64, target string, inFlight bool) {
-	if inFlight {
+func (h *heldIndex) enqueue(lane int64, target string, isInFlight bool) {
+	if isInFlight {
 		h.inFlight[lane] = target
 	} else {
 		h.waiting[target] = append(h.waiting[target], lane)
 	}
 }
 
-// matches reports whether reread is consistent with s. Rows that were edited or renumbered are not.
-func (s selection) matches(reread []*entry) bool {
+func (s *selection) hasRoom(limit int) bool { return len(s.seqs) < limit && s.bytes < batchBytes }
+
+// addLane selects as many of the lane's events as fit.
+func (s *selection) addLane(lane int64, target string, events []heldEvent, limit int) {
+	added := 0
+	for added < len(events) && s.hasRoom(limit) {
+		s.seqs = append(s.seqs, events[added].seq)
+		s.bytes += events[added].size
+		added++
+	}
+	s.lanes[lane] = selectedLane{target: target, events: added}
+}
+
+// matches reports whether the rows that were read for s still belong to its lanes. They do not if an
+// operator has edited or renumbered them.
+func (s *selection) matches(reread []*entry) bool {
 	counts := map[int64]int{}
 	for _, e := range reread {
 		counts[e.lane]++

@@ -15,9 +15,9 @@ type queue interface {
 	settle(b *pgx.Batch, entries []*entry, detached []*call)
 	// canDetach reports whether calls may continue after the transaction.
 	canDetach() bool
-	// relocate adds the statements that prepare a new transaction for settling a detached call. They
+	// relocate adds the statements that prepare a new transaction for settling detached calls. They
 	// set the ctid of each entry, or clear it if the row has been removed or replaced.
-	relocate(b *pgx.Batch, callID int64, entries []*entry)
+	relocate(b *pgx.Batch, callIDs []int64, entries []*entry)
 	// lockScope returns what the statements of relocate may wait for.
 	lockScope(entries []*entry) lockScope
 }

@@ -6,10 +6,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestEventCommittedDuringTheWaitForAStandbyEndsTheBatch(t *testing.T) {
+func TestEventCommittedDuringTheWaitForAStandbyEndsTheScan(t *testing.T) {
 	t.Parallel()
 	read := []*entry{{seq: 3}, {seq: 4}, {seq: 5}}
-	require.Equal(t, read, replicatedPrefix(read, []int64{2, 3, 4, 5}), "another dispatcher has published 2")
-	require.Equal(t, read[:1], replicatedPrefix(read, []int64{3, 5}))
-	require.Empty(t, replicatedPrefix(read, nil))
+	keep := func(replicated ...int64) scan {
+		s := scan{entries: read, complete: true}
+		s.keepReplicated(replicated)
+		return s
+	}
+	require.Equal(t, scan{entries: read, complete: true}, keep(2, 3, 4, 5), "another dispatcher has published 2")
+	require.Equal(t, scan{entries: read[:1]}, keep(3, 5))
+	require.Empty(t, keep().entries)
 }

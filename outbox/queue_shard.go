@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
@@ -20,20 +19,26 @@ var errRowsChanged = errors.New("waiting events were modified in the table, and 
 
 // shardQueue is the queue for one batch of a shard: some of its held events, and then new ones.
 type shardQueue struct {
-	store     *store
-	from      cursor
-	leases    bool // whether outbox_leases is available
-	batchSize int
-	held      *heldIndex
-	selected  selection
+	store    *store
+	from     cursor
+	features features
+	reader   *shardReader
+	plan     batchPlan
 
 	// Set by take.
-	locked, anyBlocked bool
-	reread, fresh      []*entry
+	locked     bool // the batch owns the shard, and may publish what it has read
+	anyBlocked bool // some lane of the destination waits for a retry
+	reread     []*entry
 }
 
-func (q *shardQueue) take(ctx context.Context, conn *pgxpool.Conn) (entries []*entry, err error) {
+// scans returns the queries for new rows that the batch runs.
+func (q *shardQueue) scans() []*scan {
+	return slices.DeleteFunc([]*scan{q.plan.topic, q.plan.main}, func(s *scan) bool { return s == nil })
+}
+
+func (q *shardQueue) take(ctx context.Context, conn *pgxpool.Conn) ([]*entry, error) {
 	var replicated []int64
+	var err error
 	if q.from.standbys {
 		replicated, err = q.awaitStandby(ctx, conn)
 		if err != nil {
@@ -43,88 +48,147 @@ func (q *shardQueue) take(ctx context.Context, conn *pgxpool.Conn) (entries []*e
 	if err := q.read(ctx, conn); err != nil {
 		return nil, err
 	}
-	if !q.selected.matches(q.reread) {
+	if !q.locked {
+		return nil, nil
+	}
+	if !q.plan.selected.matches(q.reread) {
 		return nil, errRowsChanged
 	}
-	if q.from.standbys {
-		q.fresh = replicatedPrefix(q.fresh, replicated)
+	entries := slices.Clone(q.reread)
+	for _, s := range q.scans() {
+		if q.from.standbys {
+			s.keepReplicated(replicated)
+		}
+		entries = append(entries, s.entries...)
 	}
-	q.fresh = q.fresh[:min(len(q.fresh), q.batchSize-len(q.reread))]
-	entries = slices.Concat(q.reread, q.fresh)
 	for i, e := range entries {
-		if q.held.leased[e.lane] {
+		isNew := i >= len(q.reread)
+		if q.reader.leased[e.lane] {
 			e.state = inFlight
-		} else if i >= len(q.reread) && q.held.blocks(e.lane, q.selected) {
+		} else if isNew && q.reader.held.blocks(e.lane, q.plan.selected) {
 			e.state = deferred
 		}
 	}
 	if q.anyBlocked && len(entries) > 0 {
-		err = q.blockByKey(ctx, conn, entries)
+		err = q.markBlocked(ctx, conn, entries)
 	}
 	return entries, err
 }
 
+// read begins the batch's transaction, locks the shard and reads the planned rows, in one round trip.
 func (q *shardQueue) read(ctx context.Context, conn *pgxpool.Conn) error {
-	into := func(entries *[]*entry) func(pgx.Rows) error {
-		return func(rows pgx.Rows) (err error) {
-			var e entry
-			*entries, err = e.collect(rows, &e.seq, &e.ctid)
-			return err
-		}
-	}
 	s := q.store
-	b := q.store.begin()
+	b := s.begin()
 	b.Queue(s.sql.lock, q.lockID(), q.from.epoch).QueryRow(func(r pgx.Row) error { return r.Scan(&q.locked) })
 	var leased []int64
-	if q.leases { // before the events, which are deleted together with their lease
+	if q.features.leases { // before the events, which are deleted together with their lease
 		b.Queue(s.sql.leased, q.from.shard, s.destination, s.owner).QueryRow(func(r pgx.Row) error { return r.Scan(&leased) })
 	}
-	if len(q.selected.seqs) > 0 {
-		b.Queue(s.sql.reread, q.from.shard, s.destination, q.selected.seqs).Query(into(&q.reread))
+	if len(q.plan.selected.seqs) > 0 {
+		b.Queue(s.sql.reread, q.from.shard, s.destination, q.plan.selected.seqs).Query(func(rows pgx.Rows) (err error) {
+			var e entry
+			q.reread, err = e.collect(rows, &e.seq, &e.ctid)
+			return err
+		})
 	}
-	if !q.held.full() {
-		b.Queue(s.sql.read, q.unread()...).Query(into(&q.fresh))
+	for _, scan := range q.scans() {
+		b.Queue(s.sql.read[scan.kind], q.arguments(scan)...).Query(scan.collect)
 	}
-	b.Queue(s.sql.anyBlocked, s.subscriber).QueryRow(func(r pgx.Row) error { return r.Scan(&q.anyBlocked) })
-	err := conn.SendBatch(ctx, b).Close()
-	q.held.leased = make(map[int64]bool, len(leased))
+	var sequenceBehind bool
+	b.Queue(s.sql.obstacles, s.subscriber, q.from.shard, s.destination).QueryRow(func(r pgx.Row) error {
+		return r.Scan(&q.anyBlocked, &sequenceBehind)
+	})
+	if err := conn.SendBatch(ctx, b).Close(); err != nil {
+		return err
+	}
+	if sequenceBehind {
+		q.locked = false // the next sequence check reports it
+	}
+	q.reader.leased = make(map[int64]bool, len(leased))
 	for _, lane := range leased {
-		q.held.leased[lane] = true
+		q.reader.leased[lane] = true
 	}
+	return nil
+}
+
+// arguments returns the parameters of the statements in scanSources.
+func (q *shardQueue) arguments(s *scan) []any {
+	return []any{q.from.shard, q.store.destination, max(q.from.seq, s.from.floor), s.from.skip, s.topics, s.limit}
+}
+
+// collect stores the rows of s.
+func (s *scan) collect(rows pgx.Rows) (err error) {
+	var e entry
+	var bytes int64 // up to and including the last row
+	s.entries, err = e.collect(rows, &bytes, &e.seq, &e.ctid)
+	s.complete = len(s.entries) < s.limit && bytes < batchBytes
 	return err
 }
 
-// unread returns the parameters of unreadEvents.
-func (q *shardQueue) unread() []any {
-	return []any{q.from.shard, q.store.destination, max(q.from.seq, q.held.floor), q.held.skip}
-}
-
-// lockID is shared with earlier releases, and must not change.
+// lockID is shared with every release of the dispatcher, and must not change.
 func (q *shardQueue) lockID() int32 {
 	return int32(outboxrow.Lane(q.store.destination, ""))*shards + int32(q.from.shard)
 }
 
-// blockByKey marks the entries that must wait because an earlier event of their lane is being retried.
-func (q *shardQueue) blockByKey(ctx context.Context, conn *pgxpool.Conn, entries []*entry) error {
+// markBlocked marks the entries that must wait because an earlier event of their lane is being retried.
+func (q *shardQueue) markBlocked(ctx context.Context, conn *pgxpool.Conn, entries []*entry) error {
 	lanes := map[int64][]*entry{}
 	for _, e := range entries {
 		if e.state == pending && len(e.Key) > 0 {
 			lanes[e.lane] = append(lanes[e.lane], e)
 		}
 	}
+	if len(lanes) == 0 {
+		return nil
+	}
 	rows, _ := conn.Query(ctx, q.store.sql.blocked, q.store.subscriber, slices.Collect(maps.Keys(lanes)))
 	blocked, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 	for _, lane := range blocked {
 		for _, e := range lanes[lane] {
-			e.state = failed
-			e.failure = &failure{reason: consumer.ReasonBehind, text: "an earlier event with its topic and key is being retried"}
+			e.blocked = true
 		}
 	}
 	return err
 }
 
+// settle uses at most three statements, whatever the number of entries.
 func (q *shardQueue) settle(b *pgx.Batch, entries []*entry, detached []*call) {
-	s := q.store
+	q.setAside(b, entries)
+	q.remove(b, entries)
+	q.addLeases(b, detached)
+}
+
+// setAside copies the failed entries to failed_messages.
+func (q *shardQueue) setAside(b *pgx.Batch, entries []*entry) {
+	var (
+		seqs, attempts []int64
+		lanes          []*int64
+		reasons, texts []string
+		delays         []*float64
+		firstWithID    []bool
+	)
+	seenIDs := map[string]bool{}
+	for _, e := range entries {
+		if e.state != failed {
+			continue
+		}
+		seqs = append(seqs, e.seq)
+		lanes = append(lanes, e.storedLane())
+		reasons = append(reasons, string(e.failure.reason))
+		texts = append(texts, e.failure.text)
+		attempts = append(attempts, int64(e.failure.attempts))
+		delays = append(delays, e.failure.delaySeconds)
+		firstWithID = append(firstWithID, !seenIDs[e.ID])
+		seenIDs[e.ID] = true
+	}
+	if len(seqs) > 0 {
+		s := q.store
+		b.Queue(s.sql.setAside, s.subscriber, q.from.shard, s.destination, seqs, lanes, reasons, texts, attempts, delays, firstWithID)
+	}
+}
+
+// remove deletes the confirmed and failed entries from the outbox.
+func (q *shardQueue) remove(b *pgx.Batch, entries []*entry) {
 	rows := make([]string, 0, len(entries))
 	last := int64(0)
 	for _, e := range entries {
@@ -132,25 +196,33 @@ func (q *shardQueue) settle(b *pgx.Batch, entries []*entry, detached []*call) {
 			rows = append(rows, e.ctid)
 			last = max(last, e.seq)
 		}
-		if f := e.failure; f != nil {
-			b.Queue(s.sql.setAside, s.subscriber, q.from.shard, s.destination, e.seq, e.storedLane(),
-				string(f.reason), f.text, f.attempts, f.delaySeconds)
+	}
+	if len(rows) == 0 {
+		return
+	}
+	b.Queue(q.store.sql.remove, rows, last).Exec(func(tag pgconn.CommandTag) error {
+		if q.store.features().rowSecurity && tag.RowsAffected() < int64(len(rows)) {
+			return errDeleteFiltered
+		}
+		return nil
+	})
+}
+
+// addLeases keeps other dispatchers from repeating the detached calls.
+func (q *shardQueue) addLeases(b *pgx.Batch, detached []*call) {
+	var callIDs, lanes []int64
+	for _, c := range detached {
+		for _, lane := range c.lanes() {
+			callIDs = append(callIDs, c.id)
+			lanes = append(lanes, lane)
 		}
 	}
-	if len(rows) > 0 {
-		b.Queue(s.sql.remove, rows, last).Exec(func(tag pgconn.CommandTag) error {
-			if s.features().rowSecurity && tag.RowsAffected() < int64(len(rows)) {
-				return errDeleteFiltered
-			}
-			return nil
-		})
-	}
-	for _, c := range detached {
-		b.Queue(s.sql.addLease, q.from.shard, s.destination, s.owner, c.id, c.lanes())
+	if len(callIDs) > 0 {
+		b.Queue(q.store.sql.addLeases, q.from.shard, q.store.destination, q.store.owner, callIDs, lanes)
 	}
 }
 
-func (q *shardQueue) canDetach() bool { return q.leases }
+func (q *shardQueue) canDetach() bool { return q.features.leases }
 
 func (q *shardQueue) lockScope(entries []*entry) lockScope {
 	if slices.ContainsFunc(entries, func(e *entry) bool { return e.state == failed }) {
@@ -159,7 +231,7 @@ func (q *shardQueue) lockScope(entries []*entry) lockScope {
 	return noLocks
 }
 
-func (q *shardQueue) relocate(b *pgx.Batch, callID int64, entries []*entry) {
+func (q *shardQueue) relocate(b *pgx.Batch, callIDs []int64, entries []*entry) {
 	s := q.store
 	if q.lockScope(entries) != noLocks {
 		b.Queue(s.sql.awaitLock, q.lockID()) // a batch must see each event in exactly one table
@@ -177,46 +249,63 @@ func (q *shardQueue) relocate(b *pgx.Batch, callID int64, entries []*entry) {
 		}
 		return err
 	})
-	b.Queue(s.sql.removeLease, q.from.shard, s.destination, s.owner, callID)
+	b.Queue(s.sql.removeLeases, q.from.shard, s.destination, s.owner, callIDs)
 }
 
-// end updates the held index after the batch. It returns the number of events that were read for the
-// first time or have left the outbox.
-func (q *shardQueue) end(err error) (progress int) {
+// end updates the shard's reader after the batch, which has returned err.
+func (q *shardQueue) end(err error) batchResult {
+	result := batchResult{shard: q.from.shard, err: err}
 	switch {
 	case err != nil:
-		*q.held = heldIndex{}
+		*q.reader = shardReader{}
 	case !q.locked:
-		q.held.restore(q.selected)
+		q.reader.abandon(q.plan)
 	default:
-		q.held.update(q.selected, q.reread, q.fresh, q.from.stableSeq)
-		progress = len(q.fresh) + len(q.selected.seqs) - len(slices.DeleteFunc(q.reread, (*entry).settled))
+		q.reader.finish(q.plan, q.reread, q.from, q.features.canSkipTopics())
+		unfinished := slices.DeleteFunc(q.reread, (*entry).settled)
+		result.events = len(q.plan.selected.seqs) - len(unfinished)
+		for _, s := range q.scans() {
+			result.events += len(s.entries)
+		}
+		result.hasMore = q.plan.main == nil || !q.plan.main.complete
 	}
-	q.reread, q.fresh = nil, nil // detached calls retain q
-	return progress
+	// Detached calls retain q, and must not retain the whole batch.
+	q.reread = nil
+	q.plan = batchPlan{}
+	return result
 }
 
-// awaitStandby returns the sorted sequence values of the oldest events once the synchronous standbys
-// have them. An event can be visible earlier, when a failover could still undo the change it
-// describes. Only a commit can wait for a standby, so this is a separate transaction.
-func (q *shardQueue) awaitStandby(ctx context.Context, conn *pgxpool.Conn) (seqs []int64, err error) {
+// awaitStandby returns the sorted sequence values of the rows that the scans will read, once the
+// synchronous standbys have them. An event can be visible earlier, when a failover could still undo
+// the change it describes. Only a commit can wait for a standby, so this is a separate transaction.
+func (q *shardQueue) awaitStandby(ctx context.Context, conn *pgxpool.Conn) ([]int64, error) {
+	var all []int64
 	b := q.store.begin()
-	b.Queue(q.store.sql.oldestSeqs, q.unread()...).QueryRow(func(r pgx.Row) error { return r.Scan(&seqs) })
+	for _, s := range q.scans() {
+		b.Queue(q.store.sql.list[s.kind], q.arguments(s)...).QueryRow(func(r pgx.Row) error {
+			var seqs []int64
+			err := r.Scan(&seqs)
+			all = append(all, seqs...)
+			return err
+		})
+	}
 	b.Queue(pgtx.ConfirmSQL)
 	b.Queue("commit")
 	if err := conn.SendBatch(ctx, b).Close(); err != nil {
 		return nil, err
 	}
-	return seqs, pgtx.CheckCommit(ctx, conn)
+	slices.Sort(all)
+	return all, pgtx.CheckCommit(ctx, conn)
 }
 
-// replicatedPrefix returns the entries before the first that is missing from the sorted seqs. That
-// entry may not be replicated yet, and later ones must not overtake it.
-func replicatedPrefix(entries []*entry, seqs []int64) []*entry {
-	for i, e := range entries {
+// keepReplicated ends s before the first entry that is missing from the sorted seqs. That entry may
+// not be replicated yet, and later ones must not overtake it.
+func (s *scan) keepReplicated(seqs []int64) {
+	for i, e := range s.entries {
 		if _, found := slices.BinarySearch(seqs, e.seq); !found {
-			return entries[:i]
+			s.entries = s.entries[:i]
+			s.complete = false
+			return
 		}
 	}
-	return entries
 }

@@ -28,6 +28,7 @@ type relay struct {
 	health  *health
 	targets *targets
 	wake    func() // called when a detached call has been settled
+	blocked *blockedLanes
 
 	detached     detachedCalls
 	settlers     sync.WaitGroup // one goroutine per detached call
@@ -35,23 +36,23 @@ type relay struct {
 	storeResults func([]settlement) // storeDetached, with a context that outlives the calls
 }
 
-// dispatchBatch reads, publishes and settles one batch in one transaction. It returns the number of
-// events read. Slow calls may be detached, and are then settled in the background.
-func (r *relay) dispatchBatch(ctx context.Context, q queue) (n int, err error) {
+// dispatchBatch reads, publishes and settles one batch in one transaction. It returns the
+// events that it read. Slow calls may be detached, and are then settled in the background.
+func (r *relay) dispatchBatch(ctx context.Context, q queue) (entries []*entry, err error) {
 	readCtx, cancel := context.WithTimeout(ctx, r.cfg.DatabaseTimeout)
 	defer cancel()
 	conn, slot, err := r.budget.Acquire(readCtx)
 	if err != nil {
-		return 0, fmt.Errorf("get a connection: %w", err)
+		return nil, fmt.Errorf("get a connection: %w", err)
 	}
 	release := sync.OnceFunc(func() {
 		pgtx.Release(conn, err) // closes the connection if the transaction is still open
 		slot.Release()
 	})
 	defer release()
-	entries, err := q.take(readCtx, conn)
+	entries, err = q.take(readCtx, conn)
 	if err != nil {
-		return 0, fmt.Errorf("read events: %w", err)
+		return nil, fmt.Errorf("read events: %w", err)
 	}
 
 	r.detached.exclude(entries)
@@ -59,30 +60,31 @@ func (r *relay) dispatchBatch(ctx context.Context, q queue) (n int, err error) {
 	ctx = outboxrow.WithUndelivered(ctx, r.store.undelivered)
 	f.start(ctx, entries)
 	slow := f.awaitFast(ctx)
-	if len(slow) > 0 && !r.detach(q, slow) {
+	if len(slow) > 0 && r.canDetach(q) {
+		r.detached.add(slow)
+		r.detached.reportLoad(r.targets)
+	} else if len(slow) > 0 {
 		slow = nil
-		if !r.awaitPublisher(ctx, f) {
+		inTime := r.awaitPublisher(ctx, f)
+		if !inTime {
 			release()
 			f.awaitAll(nil) // the same keys must not be passed to the publisher twice at once
-			return 0, errPublishedLate
+			return nil, errPublishedLate
 		}
 	}
-	err = r.commit(ctx, conn, settlement{queue: q, entries: entries, detached: slow})
+	var b pgx.Batch
+	q.settle(&b, entries, slow)
+	err = r.commit(ctx, conn, &b, entries)
 	for _, c := range slow {
 		r.settlers.Go(func() { r.settleDetached(ctx, q, c) })
 	}
-	return len(entries), cmp.Or(f.outage, err)
+	return entries, cmp.Or(f.outage, err)
 }
 
-// detach reports whether the batch may commit without the results of calls.
-func (r *relay) detach(q queue, calls []*call) bool {
+// canDetach reports whether a batch of q may commit without the results of its slow calls.
+func (r *relay) canDetach(q queue) bool {
 	_, hasTargets := r.cfg.Publisher.(brokers.Targeter)
-	if !hasTargets || !q.canDetach() {
-		return false
-	}
-	r.detached.add(calls)
-	r.detached.reportLoad(r.targets)
-	return true
+	return hasTargets && q.canDetach()
 }
 
 // awaitPublisher reports whether all calls return while the transaction can still commit.
@@ -94,20 +96,16 @@ func (r *relay) awaitPublisher(ctx context.Context, f *fanout) bool {
 	return f.awaitAll(ctx.Done())
 }
 
-func (r *relay) commit(ctx context.Context, conn *pgxpool.Conn, group ...settlement) error {
-	var b pgx.Batch
-	var entries []*entry
-	for _, s := range group {
-		s.queue.settle(&b, s.entries, s.detached)
-		entries = append(entries, s.entries...)
-	}
-	queueTimeline(&b, &r.cfg, entries)
+// commit sends b, which stores the state of entries, and ends the transaction.
+func (r *relay) commit(ctx context.Context, conn *pgxpool.Conn, b *pgx.Batch, entries []*entry) error {
+	queueTimeline(b, &r.cfg, entries)
 	b.Queue("commit")
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.DatabaseTimeout)
 	defer cancel()
-	if err := conn.SendBatch(ctx, &b).Close(); err != nil {
+	if err := conn.SendBatch(ctx, b).Close(); err != nil {
 		return fmt.Errorf("settle %d events, which will be sent again: %w", len(entries), err)
 	}
+	r.blocked.noteChanges(entries)
 	r.health.operator.count(entries)
 	r.logFailures(entries)
 	return nil
@@ -127,12 +125,13 @@ func (r *relay) settleDetached(ctx context.Context, q queue, c *call) {
 		c.ignoreCancellation()
 	}
 	_ = c.finish(r.targets, r.cfg.RetryLater) // an outage pauses the call's targets
-	r.groups.join(settlement{queue: q, entries: slices.Clone(c.entries), callID: c.id}, r.storeResults)
+	r.groups.join(settlement{queue: q, entries: c.entries, callID: c.id}, r.storeResults)
 }
 
 func (r *relay) storeDetached(ctx context.Context, group []settlement) {
 	first := group[0].entries[0].ID
-	if err := r.relocateAndCommit(ctx, group); err != nil && ctx.Err() == nil {
+	err := r.relocateAndCommit(ctx, group)
+	if err != nil && ctx.Err() == nil {
 		r.cfg.Logger.Warn("outbox: cannot store the results of slow calls, so their events will be sent again", "first", first, "error", err)
 	}
 }
@@ -147,17 +146,29 @@ func (r *relay) relocateAndCommit(ctx context.Context, group []settlement) (err 
 	}
 	defer slot.Release()
 	defer func() { pgtx.Release(conn, err) }()
-	b := r.store.begin()
+
+	// The calls of one batch share their statements.
+	callIDs := map[queue][]int64{}
+	entries := map[queue][]*entry{}
 	for _, s := range group {
-		s.queue.relocate(b, s.callID, s.entries)
+		callIDs[s.queue] = append(callIDs[s.queue], s.callID)
+		entries[s.queue] = append(entries[s.queue], s.entries...)
 	}
-	if err := conn.SendBatch(ctx, b).Close(); err != nil {
+	relocation := r.store.begin()
+	for q := range entries {
+		q.relocate(relocation, callIDs[q], entries[q])
+	}
+	if err := conn.SendBatch(ctx, relocation).Close(); err != nil {
 		return err
 	}
-	for i, s := range group {
-		group[i].entries = slices.DeleteFunc(s.entries, func(e *entry) bool { return e.ctid == "" })
+	var results pgx.Batch
+	var all []*entry
+	for q := range entries {
+		found := slices.DeleteFunc(entries[q], func(e *entry) bool { return e.ctid == "" })
+		q.settle(&results, found, nil)
+		all = append(all, found...)
 	}
-	return r.commit(ctx, conn, group...)
+	return r.commit(ctx, conn, &results, all)
 }
 
 // maintain renews leases and forgets idle targets until stop is closed or ctx is done.
@@ -165,10 +176,12 @@ func (r *relay) maintain(ctx context.Context, stop <-chan struct{}) {
 	for !syncutil.ClosedWithin(stop, renewInterval) && ctx.Err() == nil {
 		r.targets.prune()
 		// The lease of a call that ignores its timeout expires, so that another dispatcher takes over.
-		if calls := r.detached.youngerThan(r.cfg.idleTimeout()); len(calls) > 0 && r.store.features().leases {
-			if err := r.store.renewLeases(ctx, calls); err != nil {
-				r.cfg.Logger.Debug("outbox: cannot renew leases", "error", err) // polling reports outages
-			}
+		calls := r.detached.youngerThan(r.cfg.idleTimeout())
+		if len(calls) == 0 || !r.store.features().leases {
+			continue
+		}
+		if err := r.store.renewLeases(ctx, calls); err != nil {
+			r.cfg.Logger.Debug("outbox: cannot renew leases", "error", err) // polling reports outages
 		}
 	}
 }

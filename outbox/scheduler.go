@@ -19,8 +19,8 @@ type scheduler struct {
 	store        *store
 	relay        *relay
 	health       *health
+	retries      *retryPoller
 	wake         <-chan struct{}
-	retriesDue   chan<- struct{}
 	scheduledDue chan<- struct{}
 
 	watermark lowWatermark
@@ -30,41 +30,48 @@ type scheduler struct {
 	running   int
 	results   chan batchResult
 
-	lastPoll    time.Time
-	interval    time.Duration // from lastPoll to the next poll
-	pollBackoff backoffState
-	idle        bool // the last poll found nothing to do
-	warned      bool // missing features have been logged
+	lastPoll     time.Time
+	lastFullPoll time.Time
+	lastFound    time.Time     // when a poll last found new events
+	interval     time.Duration // from lastPoll to the next poll
+	busyInterval time.Duration // the interval after a batch; it follows the rate of new events
+	pollBackoff  backoffState
+	mustVerify   bool // the next poll must be a full one
+	warned       bool // missing features have been logged
 
 	rowSecurityChecked time.Time // zero if the next poll must check
 }
 
 type shardState struct {
 	backoffState
-	ready, running bool
-	held           *heldIndex // belongs to the batch while running
-	lastBatch      time.Time
+	reader  *shardReader // belongs to the batch while running
+	running bool
+
+	hasNew    bool // the shard may have rows that no batch has read
+	checkHeld bool // the targets of its held events may have capacity
+	lastBatch time.Time
 }
 
 type batchResult struct {
-	shard  int
-	events int
-	err    error
+	shard   int
+	events  int  // that were read for the first time, or have left the outbox
+	hasMore bool // the batch has left rows unread
+	err     error
 }
 
-func newScheduler(r *relay, wake <-chan struct{}, retriesDue, scheduledDue chan<- struct{}) *scheduler {
+func newScheduler(r *relay, wake <-chan struct{}, retries *retryPoller, scheduledDue chan<- struct{}) *scheduler {
 	s := &scheduler{
-		cfg: r.cfg, store: r.store, relay: r, health: r.health, wake: wake, retriesDue: retriesDue, scheduledDue: scheduledDue,
-		lastShard: rand.N(shards), results: make(chan batchResult),
+		cfg: r.cfg, store: r.store, relay: r, health: r.health, wake: wake, retries: retries, scheduledDue: scheduledDue,
+		lastShard: rand.N(shards), results: make(chan batchResult), mustVerify: true,
 		monitors: []*sequence.Monitor{r.store.outboxMonitor(), r.store.failedMonitor()},
 	}
-	s.resetHeld()
+	s.resetReaders()
 	return s
 }
 
-func (s *scheduler) resetHeld() {
+func (s *scheduler) resetReaders() {
 	for i := range s.shards {
-		s.shards[i].held = &heldIndex{}
+		s.shards[i].reader = &shardReader{}
 	}
 }
 
@@ -95,59 +102,79 @@ func (s *scheduler) untilNextPoll() time.Duration {
 }
 
 func (s *scheduler) poll(ctx context.Context) {
-	s.interval = min(max(2*s.interval, minPollInterval), s.cfg.Poll)
-	var err error
-	var retries bool
-	// A busy dispatcher will probably find events, and saves the round trip.
-	s.idle = s.idle && s.interval == s.cfg.Poll && !s.rowSecurityDue()
-	if s.idle {
-		s.idle, retries, err = s.store.stillIdle(ctx, &s.watermark)
-	}
-	if !s.idle && err == nil {
-		retries = true
-		err = s.fullPoll(ctx)
-	}
-	if retries {
-		syncutil.Signal(s.retriesDue)
-	}
+	err := s.findWork(ctx)
 	if err != nil {
+		s.resetReaders()
+		s.mustVerify = true
 		s.rowSecurityChecked = time.Time{} // the next poll may reach another server
 	}
+	s.interval = min(max(2*s.interval, minPollInterval), s.cfg.Poll)
 	s.lastPoll = time.Now()
 	s.pollBackoff.record(err)
 	s.health.record(polling, err)
 }
 
-func (s *scheduler) fullPoll(ctx context.Context) error {
+// findWork polls once, and tells the shards and the other goroutines what is waiting for them.
+func (s *scheduler) findWork(ctx context.Context) error {
 	before := s.watermark
-	work, err := s.store.poll(ctx, &s.watermark, s.unreadFrom())
+	featuresBefore := s.store.features()
+	request := s.nextRequest()
+	work, err := s.store.poll(ctx, &s.watermark, request)
 	replaced := s.watermark.epoch != before.epoch || s.watermark.lastAllocated < before.lastAllocated
 	if replaced {
 		for _, m := range s.monitors {
 			m.Invalidate()
 		}
 	}
-	if err == nil {
-		s.warnAboutFeatures()
-		err = s.store.checkSequences(ctx, s.monitors...)
-	}
-	if err == nil {
-		err = s.checkRowSecurity(ctx)
-	}
-	if err != nil || replaced || s.watermark.stableSeq < before.stableSeq {
-		s.resetHeld()
-	}
-	s.markReady(work)
 	if err != nil {
 		return err
 	}
-	s.idle = !work.scheduled && !slices.ContainsFunc(work.oldest, func(seq int64) bool { return seq != emptyShard })
-	if work.scheduled {
+	if replaced || s.watermark.stableSeq < before.stableSeq || s.store.features() != featuresBefore {
+		s.resetReaders()
+	}
+	s.mustVerify = work.suspicious
+	if request.mode != quickPoll {
+		s.lastFullPoll = time.Now()
+	}
+	s.warnAboutFeatures()
+	if work.retriesDue || work.anyBehind {
+		s.retries.report(work)
+	}
+	foundNew := s.markReady(work)
+	if foundNew || request.mode != quickPoll {
+		if err := s.store.checkSequences(ctx, s.monitors...); err != nil {
+			return err
+		}
+	}
+	if err := s.checkRowSecurity(ctx); err != nil {
+		return err
+	}
+	if work.scheduledDue {
 		syncutil.Signal(s.scheduledDue)
 	} else {
 		s.health.record(enqueuing, nil)
 	}
 	return nil
+}
+
+// nextRequest chooses the cheapest poll that suffices.
+func (s *scheduler) nextRequest() pollRequest {
+	request := pollRequest{mode: quickPoll, unreadFrom: s.unreadFrom()}
+	w := &s.watermark
+	unstable := w.lastAllocated - w.stableSeq
+	pollElapsed := time.Since(s.lastFullPoll) >= s.cfg.Poll
+	switch {
+	case unstable >= watermarkStep && (pollElapsed || w.lastAllocated != w.candidate):
+		request.mode = pollWithWriters
+	case unstable > 0 && pollElapsed && s.anyHeld():
+		// Shards with held events look for late commits until their position is stable.
+		request.mode = pollWithWriters
+	case s.mustVerify:
+		request.mode = fullPoll
+	case s.busyInterval == minPollInterval && time.Since(s.lastFound) < 4*minPollInterval:
+		request.mode = fullPoll // its statements are prepared, which matters at this rate
+	}
+	return request
 }
 
 func (s *scheduler) rowSecurityDue() bool {
@@ -169,49 +196,74 @@ func (s *scheduler) checkRowSecurity(ctx context.Context) (err error) {
 }
 
 func (s *scheduler) warnAboutFeatures() {
-	if f := s.store.features(); !s.warned && !(f.leases && f.scheduled) {
-		s.warned = true
-		s.cfg.Logger.Warn("outbox: optional features are unavailable", "slow_target_isolation", f.leases, "scheduled_events", f.scheduled,
-			"remedy", "apply the migrations, and grant select, insert, update, delete on outbox_leases; select, delete on outbox_scheduled; insert on outbox")
+	f := s.store.features()
+	if s.warned || (f.leases && f.scheduled && f.topicIndexes) {
+		return
 	}
+	s.warned = true
+	s.cfg.Logger.Warn("outbox: optional features are unavailable",
+		"slow_target_isolation", f.leases, "backlog_isolation", f.topicIndexes, "scheduled_events", f.scheduled,
+		"remedy", "apply the migrations, and grant select, insert, update, delete on outbox_leases; select, delete on outbox_scheduled; insert on outbox")
 }
 
-// unreadFrom returns where the new events of each shard with held events begin, or nil if there are none.
-func (s *scheduler) unreadFrom() (from []int64) {
+// anyHeld reports whether a shard between batches has events that wait for their target.
+func (s *scheduler) anyHeld() bool {
+	return slices.ContainsFunc(s.shards[:], func(shard shardState) bool { return !shard.running && !shard.reader.empty() })
+}
+
+// unreadFrom returns where the unread rows of each shard with held events begin, and emptyShard for
+// the other shards.
+func (s *scheduler) unreadFrom() []int64 {
+	from := slices.Repeat([]int64{emptyShard}, shards)
 	for i := range s.shards {
-		if shard := &s.shards[i]; !shard.running && !shard.held.empty() {
-			if from == nil {
-				from = slices.Repeat([]int64{emptyShard}, shards)
-			}
-			from[i] = shard.held.lastRead + 1
+		shard := &s.shards[i]
+		switch {
+		case shard.running || shard.reader.empty():
+		case time.Since(shard.lastBatch) >= s.cfg.Poll:
+			from[i] = shard.reader.main.floor // includes late commits
+		default:
+			from[i] = shard.reader.lastSeen + 1
 		}
 	}
 	return from
 }
 
-func (s *scheduler) markReady(work pendingWork) {
+// markReady records which shards need a batch, and reports whether any has new events.
+func (s *scheduler) markReady(work pendingWork) (foundNew bool) {
 	if s.running == 0 {
 		s.lastShard = rand.N(shards) // otherwise the same shard would always get a target's free slot
 	}
 	for i, oldest := range work.oldest {
 		shard := &s.shards[i]
-		shard.ready = oldest != emptyShard
+		shard.checkHeld = oldest != emptyShard
 		switch {
-		case !shard.ready:
-			shard.held = &heldIndex{}
-			if shard.waits != nil {
-				shard.record(nil) // another dispatcher has drained the shard
-				s.health.record(i, nil)
-			}
-		case !shard.running && !shard.held.empty():
-			// The periodic batch finds late commits, and the end of other dispatchers' leases.
-			shard.ready = s.heldReady(shard) || work.unread[i] != emptyShard || time.Since(shard.lastBatch) >= s.cfg.Poll
+		case oldest == emptyShard:
+			s.markEmpty(i)
+		case shard.running || shard.reader.empty():
+			shard.hasNew = true
+		default:
+			// Only a batch learns that another dispatcher's lease has ended.
+			leaseMayHaveEnded := len(shard.reader.leased) > 0 && time.Since(shard.lastBatch) >= s.cfg.Poll
+			shard.hasNew = shard.hasNew || work.unread[i] != emptyShard || leaseMayHaveEnded
 		}
+		foundNew = foundNew || shard.hasNew
 	}
+	if foundNew {
+		// Under a trickle of events, polling at the shortest interval would mostly find nothing.
+		s.busyInterval = max(min(time.Since(s.lastFound)/4, s.cfg.Poll/8), minPollInterval)
+		s.lastFound = time.Now()
+	}
+	return foundNew
 }
 
-func (s *scheduler) heldReady(shard *shardState) bool {
-	return shard.held.ready(s.relay.targets, s.relay.detached.has)
+func (s *scheduler) markEmpty(i int) {
+	shard := &s.shards[i]
+	shard.hasNew = false
+	shard.reader = &shardReader{}
+	if shard.waits != nil {
+		shard.record(nil) // another dispatcher has drained the shard
+		s.health.record(i, nil)
+	}
 }
 
 func (s *scheduler) startBatches(ctx context.Context) {
@@ -223,31 +275,42 @@ func (s *scheduler) startBatches(ctx context.Context) {
 	}
 	for n := 0; n < shards && s.running < s.cfg.Workers; n++ {
 		s.lastShard = (s.lastShard + 1) % shards
-		i := s.lastShard
 		shard := &s.shards[s.lastShard]
-		if !shard.ready || shard.running || time.Now().Before(shard.until) {
-			continue
+		if (shard.hasNew || shard.checkHeld) && !shard.running && !time.Now().Before(shard.until) {
+			s.startBatch(ctx, s.lastShard)
 		}
-		shard.running = true
-		shard.lastBatch = time.Now()
-		s.running++
-		q := &shardQueue{
-			store: s.store, from: s.watermark.cursor(i), leases: s.store.features().leases, batchSize: s.cfg.BatchSize,
-			held: shard.held, selected: shard.held.choose(s.relay.targets, (s.cfg.BatchSize+1)/2), // leave room for new events
-		}
-		go func() {
-			_, err := s.relay.dispatchBatch(ctx, q)
-			s.results <- batchResult{i, q.end(err), err}
-		}()
 	}
+}
+
+// startBatch starts a batch of shard i, unless it would have nothing to read.
+func (s *scheduler) startBatch(ctx context.Context, i int) {
+	shard := &s.shards[i]
+	reader := shard.reader
+	reader.held.requeue(func(lane int64) bool { return reader.leased[lane] || s.relay.detached.has(lane) })
+	from := s.watermark.cursor(i)
+	plan, worthwhile := reader.plan(s.relay.targets, from, s.cfg.BatchSize, shard.hasNew)
+	shard.checkHeld = false
+	if !worthwhile {
+		return
+	}
+	shard.running = true
+	shard.lastBatch = time.Now()
+	s.running++
+	q := &shardQueue{store: s.store, from: from, features: s.store.features(), reader: reader, plan: plan}
+	go func() {
+		_, err := s.relay.dispatchBatch(ctx, q)
+		s.results <- q.end(err)
+	}()
 }
 
 func (s *scheduler) finish(r batchResult) {
 	shard := &s.shards[r.shard]
 	s.running--
-	shard.running, shard.ready = false, (r.events > 0 && s.heldReady(shard)) || r.events >= s.cfg.BatchSize
+	shard.running = false
+	shard.hasNew = r.hasMore && r.events > 0
+	shard.checkHeld = r.events > 0
 	if r.events > 0 {
-		s.interval = minPollInterval
+		s.interval = min(s.interval, s.busyInterval)
 	}
 	if r.events > 0 || r.err != nil { // an empty batch does not show that the broker has recovered
 		shard.record(r.err)

@@ -7,22 +7,31 @@ const featuresSQL = `(select coalesce(bool_and(has_table_privilege(to_regclass({
 	(select coalesce(bool_and(has_table_privilege(to_regclass({scheduled name}), p)), false)
 		from unnest('{select,delete}'::text[]) p) and has_table_privilege({outbox oid}, 'insert'),
 	row_security_active({outbox oid}) or row_security_active({failed oid})
-		or coalesce(row_security_active(to_regclass({scheduled name})), false)`
+		or coalesce(row_security_active(to_regclass({scheduled name})), false),
+	(select count(*) = 2 from pg_index where indexrelid in (to_regclass({outbox index}), to_regclass({failed index})) and indisvalid)`
 
 // leasedSQL returns the lanes that other dispatchers are publishing. Parameters: shard, destination, owner.
 const leasedSQL = `select array(select unnest(lanes) from {leases}
 	where shard = $1::int2 and destination = $2::text and owner <> $3::text and expires_at > now())`
 
-// addLeaseSQL leases the lanes of a detached call. Parameters: shard, destination, owner, call, lanes.
-const addLeaseSQL = `insert into {leases} (shard, destination, owner, call, lanes, expires_at)
-values ($1::int2, $2::text, $3::text, $4::int8, $5::int8[], clock_timestamp() + {lease})`
+// addLeasesSQL leases the lanes of detached calls. Parameters: shard, destination, owner, and parallel
+// arrays of calls and lanes.
+const addLeasesSQL = `insert into {leases} (shard, destination, owner, call, lanes, expires_at)
+select $1::int2, $2::text, $3::text, call, array_agg(lane), clock_timestamp() + {lease}
+from unnest($4::int8[], $5::int8[]) leased (call, lane) group by call`
 
-// removeLeaseSQL ends a lease. Parameters: shard, destination, owner, call.
-const removeLeaseSQL = `delete from {leases} where shard = $1::int2 and destination = $2::text and owner = $3::text and call = $4::int8`
+// removeLeasesSQL ends leases. Parameters: shard, destination, owner, calls.
+const removeLeasesSQL = `delete from {leases} where ctid = any (array(select (select ctid from {leases}
+		where shard = $1::int2 and destination = $2::text and owner = $3::text and call = ended)
+	from unnest($4::int8[]) ended))`
 
-// renewLeasesSQL extends the leases of running calls. Parameters: destination, owner, calls.
+// renewLeasesSQL extends the leases of running calls. It leaves young leases alone, so that most
+// calls never cost an update. "is true" prevents a join, which could scan all leases once per call.
+// Parameters: destination, owner, calls.
 const renewLeasesSQL = `update {leases} set expires_at = now() + {lease} where ctid = any (array(select ctid from {leases}
-	where destination = $1::text and owner = $2::text and call in (select unnest($3::int8[])) for update skip locked))`
+	where destination = $1::text and owner = $2::text and (call in (select unnest($3::int8[]))) is true
+		and expires_at not between now() + {lease} * 0.7 and clock_timestamp() + {lease}
+	for update skip locked))`
 
 // expireLeasesSQL deletes the leases of crashed dispatchers. Parameter: destination.
 const expireLeasesSQL = `delete from {leases} where ctid = any (array(select ctid from {leases}

@@ -38,7 +38,12 @@ type store struct {
 type features struct {
 	leases, scheduled bool // these optional tables exist and may be used
 	rowSecurity       bool // row-level security applies to a table with events
+	topicIndexes      bool // outbox_topic and failed_messages_topic exist and are valid
 }
+
+// canSkipTopics reports whether one topic can be read through an index. Under row-level security,
+// PostgreSQL does not evaluate the expressions of these indexes before the policy.
+func (f features) canSkipTopics() bool { return f.topicIndexes && !f.rowSecurity }
 
 func newStore(c Config) *store {
 	return &store{
@@ -96,74 +101,6 @@ func (s *store) transact(ctx context.Context, add func(*pgx.Batch)) error {
 	return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
 }
 
-// pendingWork is what a poll has found.
-type pendingWork struct {
-	oldest    []int64 // the lowest sequence value of each shard, or emptyShard
-	unread    []int64 // the same, from the positions that were passed to poll
-	scheduled bool    // scheduled events are due
-}
-
-// poll looks for events and advances w. unreadFrom is nil if no shard has held events.
-func (s *store) poll(ctx context.Context, w *lowWatermark, unreadFrom []int64) (work pendingWork, err error) {
-	from, scanned := w.scanFrom()
-	var result pollResult
-	var standbys bool
-	var f features
-	err = s.transact(ctx, func(b *pgx.Batch) {
-		b.Queue(s.sql.lastAllocated).QueryRow(func(r pgx.Row) error {
-			return r.Scan(&result.epoch, &result.lastAllocated, &standbys, &f.leases, &f.scheduled, &f.rowSecurity)
-		})
-		if w.lastAllocated-w.stableSeq >= watermarkStep {
-			b.Queue(s.sql.writers).QueryRow(func(r pgx.Row) error { return r.Scan(&result.writers) })
-		}
-		b.Queue(s.sql.oldest, s.destination, from[:]).QueryRow(func(r pgx.Row) error { return r.Scan(&result.oldest) })
-		if unreadFrom != nil {
-			b.Queue(s.sql.oldest, s.destination, unreadFrom).QueryRow(func(r pgx.Row) error { return r.Scan(&work.unread) })
-		}
-		if s.features().scheduled {
-			b.Queue(s.sql.anyScheduled, s.destination).QueryRow(func(r pgx.Row) error { return r.Scan(&work.scheduled) })
-		}
-	})
-	if err != nil {
-		*w = lowWatermark{}
-		s.available.Store(nil)
-		return pendingWork{}, fmt.Errorf("poll for events: %w", err)
-	}
-	scanned()
-	s.available.Store(&f)
-	w.advance(result)
-	w.standbys = standbys
-	work.oldest = result.oldest
-	return work, nil
-}
-
-// stillIdle reports, with one statement, whether a full poll would find nothing to do.
-func (s *store) stillIdle(ctx context.Context, w *lowWatermark) (idle, retries bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
-	defer cancel()
-	sql := s.sql.idle
-	if s.features().scheduled {
-		sql = s.sql.idleScheduled
-	}
-	from, scanned := w.scanFrom()
-	var p pollResult
-	var f features
-	var work bool
-	err = pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {
-		// The statement is planned each time, because it runs without settingsSQL.
-		return conn.QueryRow(ctx, sql, pgx.QueryExecModeExec, s.destination, from[:], s.subscriber).
-			Scan(&p.epoch, &p.lastAllocated, nil, &f.leases, &f.scheduled, &f.rowSecurity, &retries, &work)
-	})
-	if err != nil {
-		return false, false, fmt.Errorf("poll for events: %w", pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants))
-	}
-	if work || f != s.features() || w.invalidatedBy(p) || (p.lastAllocated-w.stableSeq >= watermarkStep && p.lastAllocated != w.candidate) {
-		return false, retries, nil
-	}
-	scanned()
-	return true, retries, nil
-}
-
 // enqueueDue moves one batch of due events from outbox_scheduled to the outbox.
 func (s *store) enqueueDue(ctx context.Context) (events int, err error) {
 	err = s.transact(ctx, func(b *pgx.Batch) {
@@ -188,20 +125,6 @@ func (s *store) renewLeases(ctx context.Context, calls []int64) error {
 		b.Queue(s.sql.renewLeases, s.destination, s.owner, calls)
 		b.Queue(s.sql.expireLeases, s.destination)
 	})
-}
-
-// unblockKeys schedules the events whose predecessor was published, set aside permanently or discarded.
-func (s *store) unblockKeys(ctx context.Context) (lanes int, err error) {
-	err = s.transact(ctx, func(b *pgx.Batch) {
-		b.Queue(s.sql.unblock, s.subscriber).Exec(func(tag pgconn.CommandTag) error {
-			lanes = int(tag.RowsAffected())
-			return nil
-		})
-	})
-	if err != nil {
-		return 0, fmt.Errorf("unblock events: %w", err)
-	}
-	return lanes, nil
 }
 
 // undelivered implements outboxrow.UndeliveredFunc.

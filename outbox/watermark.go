@@ -46,15 +46,16 @@ type pollResult struct {
 
 // cursor is the position from which a batch is read.
 type cursor struct {
-	shard     int
-	seq       int64
-	epoch     string // seq is valid only while epochSQL returns this value
-	standbys  bool
-	stableSeq int64
+	shard         int
+	seq           int64
+	epoch         string // seq is valid only while epochSQL returns this value
+	standbys      bool
+	stableSeq     int64
+	lastAllocated int64
 }
 
 func (w *lowWatermark) cursor(shard int) cursor {
-	return cursor{shard, w.byShard[shard], w.epoch, w.standbys, w.stableSeq}
+	return cursor{shard, w.byShard[shard], w.epoch, w.standbys, w.stableSeq, w.lastAllocated}
 }
 
 // scanFrom returns the positions at which a poll starts, and a function to call when it has succeeded.

@@ -72,6 +72,8 @@ func TestKilledDispatchersSendEveryWebhookInOrder(t *testing.T) {
 	old, current := build(t, unpack(t, "223855f"), "./testdata/sender"), build(t, ".", "./testdata/sender")
 	t.Run("this release", func(t *testing.T) { killDispatchers(t, current, current) })
 	t.Run("beside 223855f", func(t *testing.T) { killDispatchers(t, current, old) })
+	third := build(t, unpack(t, "f02a3a1"), "./testdata/sender")
+	t.Run("beside f02a3a1", func(t *testing.T) { killDispatchers(t, current, third) })
 }
 
 func killDispatchers(t *testing.T, programs ...string) {

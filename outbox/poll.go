@@ -1,0 +1,92 @@
+package outbox
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+)
+
+type pollMode int
+
+const (
+	// quickPoll is one statement. It is planned each time, because it runs without settingsSQL.
+	quickPoll pollMode = iota
+	// fullPoll is a transaction, which also verifies that the dispatcher could delete events.
+	fullPoll
+	// pollWithWriters is a fullPoll that also queries pg_locks, so that the watermark can advance.
+	pollWithWriters
+)
+
+type pollRequest struct {
+	mode       pollMode
+	unreadFrom []int64 // for each shard, the lowest sequence value of pendingWork.unread
+}
+
+// pendingWork is what a poll has found.
+type pendingWork struct {
+	oldest []int64 // the lowest sequence value of each shard, or emptyShard
+	unread []int64 // the same, from pollRequest.unreadFrom
+
+	retriesDue   bool
+	anyBehind    bool // events in failed_messages wait for an earlier event of their lane
+	scheduledDue bool
+	suspicious   bool // the session is read-only or the sequence is cached, which a full poll examines
+}
+
+// poll looks for work, advances w, and updates the store's features.
+func (s *store) poll(ctx context.Context, w *lowWatermark, request pollRequest) (pendingWork, error) {
+	from, scanned := w.scanFrom()
+	sql := s.sql.poll
+	if s.features().scheduled {
+		sql = s.sql.pollScheduled
+	}
+	args := []any{s.destination, s.subscriber, from[:], request.unreadFrom}
+
+	var work pendingWork
+	var result pollResult
+	var standbys bool
+	var f features
+	// The order of these columns is that of pollSQL.
+	columns := []any{
+		&result.epoch, &result.lastAllocated, &standbys, &f.leases, &f.scheduled, &f.rowSecurity, &f.topicIndexes,
+		&work.suspicious, &work.oldest, &work.unread, &work.retriesDue, &work.anyBehind, &work.scheduledDue,
+	}
+	var err error
+	if request.mode == quickPoll {
+		err = s.queryOnce(ctx, sql, args, columns)
+	} else {
+		err = s.transact(ctx, func(b *pgx.Batch) {
+			if request.mode == pollWithWriters { // the watermark needs these in this order, each with a new snapshot
+				b.Queue(s.sql.lastAllocated).QueryRow(func(r pgx.Row) error { return r.Scan(&result.epoch, &result.lastAllocated) })
+				b.Queue(s.sql.writers).QueryRow(func(r pgx.Row) error { return r.Scan(&result.writers) })
+				columns[1] = nil // keeps the earlier lastAllocated
+			}
+			b.Queue(sql, args...).QueryRow(func(r pgx.Row) error { return r.Scan(columns...) })
+		})
+	}
+	if err != nil {
+		*w = lowWatermark{}
+		s.available.Store(nil)
+		return pendingWork{}, fmt.Errorf("poll for events: %w", err)
+	}
+	scanned()
+	s.available.Store(&f)
+	result.oldest = work.oldest
+	w.advance(result)
+	w.standbys = standbys
+	return work, nil
+}
+
+// queryOnce runs one statement without preparing it, and scans its row into columns.
+func (s *store) queryOnce(ctx context.Context, sql string, args, columns []any) error {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {
+		return conn.QueryRow(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(columns...)
+	})
+	return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
+}

@@ -1,0 +1,257 @@
+package outbox
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// skipAfter is how many events of one topic a shard holds before its main scan skips that topic.
+	skipAfter = 32
+	// maxCountedTopics limits the memory for that count. Forgetting a count only delays the skip.
+	maxCountedTopics = 1 << 14
+
+	// A shard that holds events of this many lanes no longer reads ahead in skipped topics, and then
+	// no longer reads at all. This limits the memory of its heldIndex.
+	maxLanesForReadAhead, maxHeldLanes = 1 << 17, 1<<17 + 1<<15
+
+	// maxReadAheadDelay is the longest delay between scans of a topic that find nothing to publish.
+	maxReadAheadDelay = 250 * time.Millisecond
+	// recheckInterval is the time between scans of a topic whose only known target is unavailable.
+	// They find events that a publisher sends elsewhere, although nothing has suggested that.
+	recheckInterval = 30 * time.Second
+)
+
+// shardReader decides which rows the next batch of one shard reads, so that the backlog of one topic
+// does not delay the others. It has three sources:
+//
+//   - Held events, which an earlier batch could not publish, are read again when their target has capacity.
+//   - The main scan reads new rows in order, except those of skipped topics.
+//   - A topic is skipped once many of its events are held. It then has a position of its own, from which
+//     it is scanned only as fast as its target takes events. It rejoins the main scan when it has caught up.
+//
+// A lane belongs to one topic, and so to one scan, which keeps its order. The reader is only a cache,
+// and may be replaced by an empty one at any time. The zero value is empty. It belongs to the shard's
+// running batch, or else to the scheduler.
+type shardReader struct {
+	held   heldIndex
+	leased map[int64]bool // the lanes that other dispatchers had leased at the last batch
+
+	main     position
+	lastSeen int64 // the highest sequence value that the main scan has passed
+	// sparse means that few rows after main may belong to the main scan, so that an index finds them faster.
+	sparse bool
+
+	skipped    map[string]*skippedTopic
+	heldCounts map[string]int // by topic: the events that the main scan has added to held
+}
+
+type skippedTopic struct {
+	position
+	target   string // of its last held event
+	named    bool   // every event so far had a target with the name of the topic
+	lastScan time.Time
+	delay    time.Duration // between scans; it grows while they find nothing to publish
+}
+
+// position says which rows of a scan have been read. A single number is not enough, because a
+// transaction can commit a low sequence value late.
+type position struct {
+	floor int64   // every row below it has been read
+	skip  []int64 // the rows from floor upward that have been read, and were held
+}
+
+// batchPlan lists what one batch reads.
+type batchPlan struct {
+	selected selection
+	topic    *scan // of one skipped topic, or nil
+	main     *scan // or nil
+}
+
+// scan is one query for rows that have not been read yet.
+type scan struct {
+	kind   scanKind
+	from   position
+	topics []string // the topic to read for oneTopic, or else the topics to skip
+	limit  int
+
+	// Set by the batch.
+	entries  []*entry
+	complete bool // no further row was visible
+}
+
+type scanKind int
+
+const (
+	inOrder  scanKind = iota // walks the shard in the order of seq
+	byTopics                 // finds the same rows through the index of topics
+	oneTopic
+	scanKinds
+)
+
+func (r *shardReader) empty() bool { return r.held.laneCount() == 0 && len(r.skipped) == 0 }
+
+// plan returns what the next batch reads, or false if it would have nothing to do. hasNew reports
+// that the shard may have unread rows. The caller must pass the plan to finish or abandon.
+func (r *shardReader) plan(t *targets, from cursor, batchSize int, hasNew bool) (batchPlan, bool) {
+	var p batchPlan
+	p.selected = r.held.choose(t.reserve, (batchSize+1)/2) // leaves room for new events
+	room := batchSize - len(p.selected.seqs)
+
+	topic, due := r.nextTopic(t)
+	if due && room > 0 {
+		p.topic = &scan{kind: oneTopic, from: r.skipped[topic].position, topics: []string{topic}, limit: (room + 3) / 4}
+		room -= p.topic.limit
+	}
+	canRead := room > 0 && r.held.laneCount() < maxHeldLanes
+	if canRead {
+		p.main = &scan{kind: inOrder, from: r.main, topics: slices.Collect(maps.Keys(r.skipped)), limit: room}
+		farBehind := from.lastAllocated-r.main.floor > 2*shards*int64(batchSize)
+		if r.sparse && farBehind && len(r.skipped) > 0 {
+			p.main.kind = byTopics
+		}
+	}
+	return p, (hasNew && canRead) || p.topic != nil || len(p.selected.seqs) > 0
+}
+
+// nextTopic returns a skipped topic that is worth scanning now.
+func (r *shardReader) nextTopic(t *targets) (topic string, due bool) {
+	mayReadAhead := r.held.laneCount() < maxLanesForReadAhead
+	for topic, s := range r.skipped { // in random order, which is fair
+		since := time.Since(s.lastScan)
+		switch {
+		case since < s.delay:
+		case !r.held.waitsFor(s.target) && t.freeLanes(s.target) > 0:
+			return topic, true
+		case !mayReadAhead:
+		case !s.named || since >= recheckInterval || !t.topics.hasOnly(topic, s.target):
+			return topic, true // other targets may have events behind the held ones
+		case t.lacksProbe(s.target):
+			return topic, true // all held events wait for retries, and other keys may follow them
+		}
+	}
+	return "", false
+}
+
+// abandon undoes plan, for a batch that did not get the lock of its shard.
+func (r *shardReader) abandon(p batchPlan) { r.held.restore(p.selected) }
+
+// finish records a committed batch. reread holds the selected events that still existed. Topics are
+// skipped only if canSkip is true, because scanning one topic requires an index.
+func (r *shardReader) finish(p batchPlan, reread []*entry, from cursor, canSkip bool) {
+	r.held.update(p.selected, reread)
+	if p.main != nil {
+		r.finishMain(p.main, from)
+	}
+	if p.topic != nil {
+		r.finishTopic(p.topic, from)
+	}
+	if p.main != nil && canSkip {
+		r.skipBacklogs(p.main.entries)
+	}
+	if r.empty() {
+		*r = shardReader{} // the dispatcher's watermark is position enough
+	}
+}
+
+func (r *shardReader) finishMain(s *scan, from cursor) {
+	r.hold(s.entries)
+	r.main.advance(s, from.stableSeq)
+	if len(s.entries) > 0 {
+		r.lastSeen = max(r.lastSeen, s.entries[len(s.entries)-1].seq)
+	}
+	if s.complete && len(r.skipped) > 0 {
+		r.lastSeen = max(r.lastSeen, from.lastAllocated)
+	}
+	// While an open writer keeps the floor low, a scan in order would pass the skipped rows each time.
+	r.sparse = s.complete || (s.kind == byTopics && r.main.floor <= r.lastSeen)
+}
+
+func (r *shardReader) finishTopic(s *scan, from cursor) {
+	topic := s.topics[0]
+	skipped := r.skipped[topic]
+	r.hold(s.entries)
+	skipped.advance(s, from.stableSeq)
+	skipped.lastScan = time.Now()
+	for _, e := range s.entries {
+		skipped.named = skipped.named && e.target.Name == topic
+		if !e.settled() {
+			skipped.target = e.target.Name
+		}
+	}
+	anyCalled := slices.ContainsFunc(s.entries, func(e *entry) bool { return e.called })
+	if anyCalled || (!skipped.named && !s.complete) {
+		skipped.delay = 0
+	} else {
+		skipped.delay = min(2*skipped.delay+time.Millisecond, maxReadAheadDelay)
+	}
+	// With a lower floor, the main scan would read the topic's held events a second time.
+	if s.complete && r.main.floor >= skipped.floor {
+		r.main.skip = append(r.main.skip, skipped.skip...)
+		delete(r.skipped, topic)
+	}
+}
+
+// hold adds the events that remain in the outbox to the index.
+func (r *shardReader) hold(entries []*entry) {
+	for _, e := range entries {
+		if !e.settled() {
+			r.held.add(e)
+		}
+	}
+}
+
+// skipBacklogs counts the held events of a main scan, and skips the topics that have too many.
+func (r *shardReader) skipBacklogs(entries []*entry) {
+	held := 0
+	skippedBefore := len(r.skipped)
+	for _, e := range entries {
+		if e.settled() || e.called {
+			continue
+		}
+		held++
+		if r.skipped[e.Topic] != nil {
+			continue
+		}
+		if r.heldCounts == nil || len(r.heldCounts) >= maxCountedTopics {
+			r.heldCounts = map[string]int{}
+		}
+		r.heldCounts[e.Topic]++
+		if r.heldCounts[e.Topic] >= skipAfter {
+			r.skip(e.Topic, e.target.Name)
+		}
+	}
+	if len(r.skipped) > skippedBefore && 2*held > len(entries) {
+		r.sparse = true
+	}
+}
+
+func (r *shardReader) skip(topic, target string) {
+	if r.skipped == nil {
+		r.skipped = map[string]*skippedTopic{}
+	}
+	r.skipped[topic] = &skippedTopic{
+		position: position{floor: r.main.floor, skip: slices.Clone(r.main.skip)},
+		target:   target,
+		named:    target == topic,
+		lastScan: time.Now(),
+	}
+	delete(r.heldCounts, topic)
+}
+
+// advance moves p past the rows of s. No row up to stableSeq can have committed after s was read.
+func (p *position) advance(s *scan, stableSeq int64) {
+	for _, e := range s.entries {
+		if !e.settled() {
+			p.skip = append(p.skip, e.seq)
+		}
+	}
+	if s.complete {
+		p.floor = max(p.floor, stableSeq+1)
+	} else if len(s.entries) > 0 {
+		last := s.entries[len(s.entries)-1].seq
+		p.floor = max(p.floor, min(last, stableSeq)+1)
+	}
+	p.skip = slices.DeleteFunc(p.skip, func(seq int64) bool { return seq < p.floor })
+}

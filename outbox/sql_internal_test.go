@@ -1,0 +1,63 @@
+package outbox
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+)
+
+// A plan is made once, often while the tables are empty, and must still suit a large backlog.
+func TestPlansUseTheIntendedIndexes(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.MustExec(t, "vacuum analyze %s.outbox, %s.failed_messages, %s.outbox_leases")
+	sql := newStatements(Config{Pool: db.Pool, Schema: db.Schema}.withDefaults())
+	indexScan := regexp.MustCompile(`Scan using (\w+)|(Seq Scan) on (?:outbox|failed_messages|outbox_leases) `)
+	for name, c := range map[string]struct{ sql, indexes string }{
+		"in order":      {sql.read[inOrder], "outbox_pkey"},
+		"by topics":     {sql.read[byTopics], "outbox_pkey outbox_topic"},
+		"one topic":     {sql.read[oneTopic], "outbox_topic"},
+		"reread":        {sql.reread, "outbox_pkey"},
+		"locate":        {sql.locate, "outbox_pkey"},
+		"remove":        {sql.remove, ""},
+		"renew leases":  {sql.renewLeases, "outbox_leases_pkey"},
+		"due of others": {sql.dueOfOthers, "failed_messages_due failed_messages_lane"},
+		"due of topics": {sql.dueOfTopics, "failed_messages_lane failed_messages_topic"},
+		"first due":     {sql.firstDue, "failed_messages_topic"},
+		"unblock":       {sql.unblock, "failed_messages_lane"},
+		"sweep":         {sql.sweep, "failed_messages_lane"},
+	} {
+		plan := genericPlan(t, db, c.sql)
+		var used []string
+		for _, match := range indexScan.FindAllStringSubmatch(plan, -1) {
+			used = append(used, match[1]+match[2])
+		}
+		slices.Sort(used)
+		require.Equal(t, c.indexes, strings.Join(slices.Compact(used), " "), "%s:\n%s", name, plan)
+		require.NotContains(t, plan, "Join Filter", "%s compares each row with each element of an array", name)
+	}
+}
+
+func genericPlan(t *testing.T, db *pgtest.DB, sql string) string {
+	tx, err := db.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tx.Rollback(t.Context())) }()
+	_, err = tx.Exec(t.Context(), plannerSQL)
+	require.NoError(t, err)
+	name := fmt.Sprint("p", len(sql))
+	prepared, err := tx.Prepare(t.Context(), name, sql)
+	require.NoError(t, err)
+	nulls := strings.Join(slices.Repeat([]string{"null"}, len(prepared.ParamOIDs)), ", ")
+	rows, _ := tx.Query(t.Context(), "explain execute "+name+"("+nulls+")", pgx.QueryExecModeSimpleProtocol)
+	lines, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	require.NoError(t, err)
+	require.NoError(t, tx.Conn().Deallocate(t.Context(), name))
+	return strings.Join(lines, "\n")
+}

@@ -1,0 +1,87 @@
+package outbox
+
+// This file has the statements that read and delete the rows of one shard.
+
+// lockSQL tries to lock a shard, and passes the result to readSQL in a setting. It is separate so that
+// the snapshot of readSQL includes the previous holder's deletes. Parameters: lock, epoch.
+const lockSQL = `select set_config('ackafter.shard_locked',
+	(` + epochSQL + ` = $2::text and pg_try_advisory_xact_lock({outbox oid}::oid::int4, $1::int4))::text, true)::bool`
+
+// awaitLockSQL waits for the lock of a shard. Parameter: lock.
+const awaitLockSQL = `select pg_advisory_xact_lock({outbox oid}::oid::int4, $1::int4)`
+
+// keyedEvents selects the events of destination $1 that have a key. It lists all $2 shards so that
+// the primary key can be used.
+const keyedEvents = `shard = any (array(select generate_series(0, $2::int4 - 1)::int2)) and destination = $1::text and aggregateid is not null`
+
+// scanSources selects the rows of each kind of scan, in the order of seq. Parameters: shard,
+// destination, lowest seq, seqs to skip, topics, limit.
+//
+// The index outbox_topic holds the hashes of shard and topic, and then "seq - 0". Only that index can
+// deliver the order "seq - 0", and only the primary key the order "seq".
+var scanSources = [scanKinds]string{
+	inOrder: `select ctid, * from {outbox}
+		where shard = $1::int2 and destination = $2::text and seq >= $3::int8 and ` + notHeld + `
+			and aggregatetype not in (select unnest($5::text[]))
+		order by seq limit $6::int4`,
+
+	// This visits each topic of the shard, reads the first rows of those that are not skipped, and merges them.
+	byTopics: `with recursive topics as ((` + firstTopic + byTopicHash + `)
+			union all select next.* from topics, lateral (` + firstTopic + ` and ` + topicHash + ` > topics.hash` + byTopicHash + `) next)
+		select event.* from (select seq from topics, lateral (select seq from {outbox}
+					where ` + unreadInIndex + ` and ` + topicHash + ` = topics.hash order by seq - 0 limit $6::int4) unread
+				where hash not in (select hashtextextended(unnest($5::text[]), 0))
+				order by seq limit $6::int4) first,
+			lateral (select ctid, * from {outbox} where shard = $1::int2 and destination = $2::text and seq = first.seq limit 1) event`,
+
+	oneTopic: `select ctid, * from {outbox}
+		where ` + unreadInIndex + ` and ` + topicHash + ` = hashtextextended(($5::text[])[1], 0)
+			and aggregatetype = ($5::text[])[1] and shard + 0 = $1::int2 and destination || '' = $2::text
+		order by seq - 0 limit $6::int4`,
+}
+
+const (
+	notHeld       = `seq not in (select unnest($4::int8[]))`
+	shardInIndex  = `hashtextextended(destination, shard) = hashtextextended($2::text, $1::int2)`
+	unreadInIndex = shardInIndex + ` and seq - 0 >= $3::int8 and ` + notHeld
+	topicHash     = `hashtextextended(aggregatetype, 0)`
+	firstTopic    = `select ` + topicHash + ` as hash from {outbox} where ` + shardInIndex
+	byTopicHash   = ` order by ` + topicHash + ` limit 1`
+)
+
+// readSQL reads the rows of a scan, up to the size of a batch, if the shard is locked. Its first
+// column is the size of the rows so far.
+func readSQL(source string) string {
+	return `select total, seq, ctid::text, id, aggregatetype, aggregateid, type, payload, header_keys, header_values, created_at
+from (select *, sum(size) over (rows unbounded preceding) as total
+	from (select *, coalesce(octet_length(payload), 0) + coalesce(octet_length(aggregateid), 0) + coalesce(pg_column_size(header_values), 0) as size
+		from (` + source + `) unread where current_setting('ackafter.shard_locked')::bool) oldest) sized
+where total - size < {bytes}`
+}
+
+// listSQL returns the seq values of the rows that readSQL would read.
+func listSQL(source string) string { return `select array(select seq from (` + source + `) unread)` }
+
+// obstaclesSQL follows the reads of a batch. It reports whether any lane waits for a retry, and whether
+// the sequence is behind an event with a key, which protects the order between two sequence checks.
+// Parameters: subscriber, shard, destination.
+const obstaclesSQL = `select (select count(*) > 0 from (` + firstOfLanes + byLane + `) head),
+	exists (select from {outbox} where shard = $2::int2 and destination = $3::text and aggregateid is not null
+		and seq > (select last_value - (not is_called)::int from {sequence}))`
+
+// rereadSQL reads held events in the given order. Parameters: shard, destination, seqs.
+const rereadSQL = `select event.* from unnest($3::int8[]) with ordinality held (seq, n),
+	lateral (select seq, ctid::text, id, aggregatetype, aggregateid, type, payload, header_keys, header_values, created_at
+		from {outbox} where shard = $1::int2 and destination = $2::text and seq = held.seq limit 1) event
+where current_setting('ackafter.shard_locked')::bool order by n`
+
+// locateSQL returns the ctid of each event, or an empty string. Another event can have its seq after
+// a failover or a repair of the sequence. Parameters: shard, destination, seqs, IDs, epoch.
+const locateSQL = `select coalesce((select ctid::text from {outbox}
+	where shard = $1::int2 and destination = $2::text and seq = sent.seq and id = sent.id and (select ` + epochSQL + ` = $5::text)), '')
+from unnest($3::int8[], $4::text[]) with ordinality sent (seq, id, n) order by n`
+
+// removeSQL deletes a batch by ctid: a range of seq would include late commits, and a list may scan
+// the whole shard. The bound on seq protects a new row that reuses a ctid, and "+ 0" keeps the index
+// out of the plan. Parameters: ctids, their highest seq.
+const removeSQL = `delete from {outbox} where ctid = any ($1::text[]::tid[]) and seq + 0 <= $2::int8`
