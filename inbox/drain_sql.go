@@ -43,7 +43,10 @@ func newDrainStatements(cfg Config) drainStatements {
 		untouched = `(xmax = 0 or xmax = xmin or xmax::text = any ($5::text[]))`
 		inUse     = `(not ` + untouched + ` and age(xmax) <= (select age(pg_snapshot_xmin(pg_current_snapshot())::xid)))`
 		unpaused  = `topic <> all ($3::text[])`
-		columns   = `message_id, topic, coalesce(octet_length(body), 0) as size, reason = 'waiting' as postponed, sequence, case
+		// coalesce keeps the planner off the index on next_attempt_at. After a bulk retry, its statistics
+		// still show no due messages, and it would read all of them for each key.
+		inChain = `coalesce(` + keepOrder + ` or (` + unpaused + ` and (next_attempt_at <= now() or (next_attempt_at is not null and unfinished > 0))), false)`
+		columns = `message_id, topic, coalesce(octet_length(body), 0) as size, reason = 'waiting' as postponed, sequence, case
 		when not ` + runnable + ` or not ` + unpaused + ` or ` + inUse + ` then '` + rowWaits + `'
 		when unfinished > 0 or not ` + untouched + ` or message_id like '` + unidentifiedPrefix + `%' or octet_length(body) > 1048576
 			or (reason = 'behind' and not ` + keepOrder + `) then '` + rowLeased + `'
@@ -59,7 +62,7 @@ select key, message_id, topic, size, postponed, state from (
 	union all
 	select since, first, key, r.* from keys, lateral (select ` + columns + ` from ` + table + `
 		where subscriber_id = $1::text and ` + sameKeySQL("", "keys.message_key") + `
-		and (` + keepOrder + ` or (` + unpaused + ` and (next_attempt_at <= now() or (next_attempt_at is not null and unfinished > 0))))
+		and ` + inChain + `
 		order by sequence limit (select 4000 / greatest(count(*), 1) from keys)) r
 ) listed order by since, first, key, sequence`,
 		begun: fmt.Sprintf(`select pg_catalog.pg_current_xact_id()::text, pg_catalog.set_config('lock_timeout', '%d', true)`,

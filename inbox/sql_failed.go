@@ -43,6 +43,13 @@ type failureStatements struct {
 // shortLockTimeout is for statements that never need to wait for a handler.
 const shortLockTimeout = 100 * time.Millisecond
 
+// beginShortSQL also has each statement planned for the table's current size. failed_messages is usually
+// empty, and a plan that was cached then would take quadratic time on a sudden backlog.
+func beginShortSQL() string {
+	return fmt.Sprintf("begin isolation level read committed read write; set local lock_timeout = %d; "+
+		"set local plan_cache_mode = force_custom_plan", pgtext.Milliseconds(shortLockTimeout))
+}
+
 func newFailureStatements(cfg Config) failureStatements {
 	table := pgx.Identifier{cfg.Schema, "failed_messages"}.Sanitize()
 	processed := pgx.Identifier{cfg.Schema, "processed_messages"}.Sanitize()
@@ -55,7 +62,7 @@ func newFailureStatements(cfg Config) failureStatements {
 	return failureStatements{
 		insert:               `insert into ` + table + ` (` + columns + `) values (` + values + `)` + visible,
 		insertWithProperties: `insert into ` + table + ` (` + columns + `, properties) values (` + values + `, $15::text::jsonb)` + visible,
-		beginShort:           fmt.Sprintf("begin isolation level read committed read write; set local lock_timeout = %d", pgtext.Milliseconds(shortLockTimeout)),
+		beginShort:           beginShortSQL(),
 		leaseNext: func(skip int64) string {
 			return leaseSQL(table, `next_attempt_at <= now() order by next_attempt_at limit 1 offset `+strconv.FormatInt(skip, 10))
 		},

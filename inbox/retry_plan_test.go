@@ -1,0 +1,72 @@
+package inbox_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/recovery"
+)
+
+// planFixture retries on one connection, in a table whose statistics change only when the test says so.
+type planFixture struct {
+	*recoveryFixture
+	oneConnection *inbox.Inbox
+	rowsRead      int // from failed_messages, up to the latest handler
+}
+
+const planBacklog = 1000
+
+func newPlanFixture(t *testing.T) *planFixture {
+	b := &planFixture{recoveryFixture: newRecoveryFixture(t, 1)}
+	b.MustExec(t, "alter table %s.failed_messages set (autovacuum_enabled = false)")
+	pool := b.Pool.Config()
+	pool.MaxConns = 1
+	b.oneConnection = b.inboxOn(pool, inbox.Config{})
+	return b
+}
+
+func (b *planFixture) retry(ctx context.Context) *consumer.Failure {
+	f, err := b.oneConnection.RetryDue(ctx, "billing",
+		func(ctx context.Context, tx pgx.Tx, _ consumer.Failure) error {
+			// The first view has what this connection has not yet reported to the second.
+			return tx.QueryRow(ctx, `select own.seq_tup_read + own.idx_tup_fetch + reported.seq_tup_read + reported.idx_tup_fetch
+				from pg_stat_xact_user_tables own join pg_stat_user_tables reported using (relid)
+				where relid = $1::text::regclass`, b.Table("failed_messages")).Scan(&b.rowsRead)
+		},
+		func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Undone })
+	require.NoError(b.t, err)
+	return f
+}
+
+// An idle runner polls an empty table, for which the server's cheapest plan takes quadratic time.
+func TestRetryDoesNotReuseThePlanOfAnEmptyTable(t *testing.T) {
+	b := newPlanFixture(t)
+	b.MustExec(t, "vacuum analyze %s.failed_messages")
+	for range 10 { // the server considers a generic plan after five executions
+		require.Nil(t, b.retry(t.Context()))
+	}
+
+	b.store(planBacklog, planBacklog/2)
+	require.NotNil(t, b.retry(t.Context()))
+	require.Less(t, b.rowsRead, 30*planBacklog)
+}
+
+// After a bulk retry, the statistics still say that no message is due.
+func TestBulkRetryDoesNotScanAllDueMessagesForEachKey(t *testing.T) {
+	b := newPlanFixture(t)
+	b.store(planBacklog, planBacklog)
+	b.MustExec(t, "update %s.failed_messages set next_attempt_at = null")
+	b.MustExec(t, "vacuum analyze %s.failed_messages")
+	b.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
+
+	drain := &recovery.Drain[consumer.Failure]{Limit: 1, More: func() bool { return false }, OnCount: func(int64) {}}
+	for !drain.Backlog {
+		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
+	}
+	require.Less(t, b.rowsRead, 30*planBacklog)
+}
