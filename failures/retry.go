@@ -167,14 +167,15 @@ type lockedRow struct {
 }
 
 // makeDue finds the rows by ctid, which does not change while they are locked. A join by their
-// key would read the whole table each time.
+// key would read the whole table each time. Without the subquery, the server may scan a small table,
+// and convert the whole array for each row.
 func (s *Store) makeDue(ctx context.Context, tx pgx.Tx, rows []lockedRow) error {
 	at := make([]string, len(rows))
 	for i := range rows {
 		at[i] = rows[i].CTID
 	}
 	var q query
-	q.sql = "update " + s.failed + "\nset next_attempt_at = now()\nwhere ctid = any (" + q.arg(at, "text[]") + "::tid[])"
+	q.sql = "update " + s.failed + "\nset next_attempt_at = now()\nwhere ctid = any (array(select unnest(" + q.arg(at, "text[]") + ")::tid))"
 	tag, err := tx.Exec(ctx, q.sql, q.params()...)
 	if err == nil && tag.RowsAffected() != int64(len(rows)) {
 		err = fmt.Errorf("of %d messages that were locked, %d were scheduled: check for a trigger on failed_messages", len(rows), tag.RowsAffected())
