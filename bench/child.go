@@ -133,4 +133,3 @@ func (w *work) release(context.Context) error {
 	w.gate.open(w.Case.Turn)
 	return nil
 }
-

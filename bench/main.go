@@ -102,7 +102,7 @@ func parentMain(ctx context.Context, args []string) error {
 			return fmt.Errorf("%s: %w", h, err)
 		}
 		result.Setup = setup
-		fmt.Printf("\n%s, %d rounds\n%s", h, h.Rounds, result.text())
+		fmt.Printf("\n%s, %d rounds, load average %.0f\n%s", h, h.Rounds, result.Load, result.text())
 		if !o.write {
 			continue
 		}

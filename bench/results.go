@@ -15,13 +15,15 @@ import (
 
 // heatResult is one element of bench/results.json.
 type heatResult struct {
-	Contest string        `json:"contest"`
-	Broker  string        `json:"broker"`
-	Workers int           `json:"workers"`
-	Rounds  int           `json:"rounds"`
-	Setup   setup         `json:"setup"`
-	Cases   []caseResult  `json:"cases"`
-	Ratios  []ratioResult `json:"ratios,omitempty"`
+	Contest string `json:"contest"`
+	Broker  string `json:"broker"`
+	Workers int    `json:"workers"`
+	Rounds  int    `json:"rounds"`
+	Setup   setup  `json:"setup"`
+	// Load is the machine's load average after the last round, or zero if it is unknown.
+	Load   float64       `json:"load_average"`
+	Cases  []caseResult  `json:"cases"`
+	Ratios []ratioResult `json:"ratios,omitempty"`
 }
 
 type caseResult struct {
@@ -38,7 +40,7 @@ type ratioResult struct {
 }
 
 func newHeatResult(h heat, rates turns.Rates, usages map[string]usage) heatResult {
-	r := heatResult{Contest: h.contest.name, Broker: h.Broker, Workers: h.Workers, Rounds: h.Rounds}
+	r := heatResult{Contest: h.contest.name, Broker: h.Broker, Workers: h.Workers, Rounds: h.Rounds, Load: loadAverage()}
 	for _, c := range h.Cases {
 		r.Cases = append(r.Cases, caseResult{c.Name, c.Turn, rates.Rate(c.Name), usages[c.Name]})
 	}

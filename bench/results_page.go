@@ -102,7 +102,21 @@ func renderContest(c contest, results []heatResult) string {
 			ratios.set(q.Name, column, q.Ratio.String())
 		}
 	}
-	return ratios.markdown("Ratio") + cases.markdown("Case") + "\n"
+	return ratios.markdown("Ratio") + cases.markdown("Case") + "\n" + renderConditions(results) + "\n\n"
+}
+
+// renderConditions lets the reader see whether a contest was measured on a busy machine.
+func renderConditions(results []heatResult) string {
+	if len(results) == 0 {
+		return "No results are recorded. `make bench` adds them."
+	}
+	var rounds []string
+	var load float64
+	for _, r := range results {
+		rounds = appendNew(rounds, fmt.Sprint(r.Rounds))
+		load = max(load, r.Load)
+	}
+	return fmt.Sprintf("Rounds: %s. Load average: up to %.0f.", strings.Join(rounds, " or "), load)
 }
 
 // table has its rows and columns in the order of their first cells. The zero value is empty.

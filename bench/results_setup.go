@@ -75,6 +75,13 @@ func processor() string {
 	return "unknown"
 }
 
+// loadAverage returns the load of the last minute from /proc, or zero.
+func loadAverage() (load float64) {
+	data, _ := os.ReadFile("/proc/loadavg")
+	_, _ = fmt.Sscan(string(data), &load)
+	return load
+}
+
 // libraries returns the versions of the compared libraries and of the clients.
 func libraries() []string {
 	info, _ := debug.ReadBuildInfo()
