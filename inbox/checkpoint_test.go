@@ -17,7 +17,7 @@ func TestRewindIsRejectedOnCitus(t *testing.T) {
 	b := fixtureOn(t, pgtest.On(t, exampletest.Database(t, pgtest.URL(t))), inbox.Config{})
 	require.NoError(t, b.CheckRewind(b.ctx))
 
-	b.MustExec(t, citusCatalog)
+	b.MustExec(t, pgtest.CitusCatalog)
 	b.MustExec(t, "insert into pg_dist_partition values ('%s.effects', 'h')")
 	require.NoError(t, migrations.Apply(b.ctx, b.Pool, migrations.Config{Schema: b.Schema}))
 	err := b.Checkpoints(subscriber).Check(b.ctx)
