@@ -11,6 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/internal/postgres/txguard"
 )
 
 // Call identifies a request by Tenant, Operation and Key. Each must be 1 to 255 bytes of UTF-8
@@ -88,6 +90,18 @@ type Request struct {
 	// The handler may set ResourceType and ResourceID; see Answer.
 	ResourceType, ResourceID string
 }
+
+// Fail rolls back the handler's changes, whatever status it has written or writes later. Unless the
+// response is an error that Config.Commit rejects, the client gets 500 and cause is logged. cause may be nil.
+//
+// A handler needs Fail only if it can fail after it has written a success status, behind a middleware
+// that passes on only the first status, such as http.TimeoutHandler. Fail may be called from any
+// goroutine. It has no effect after the handler has returned, or if Tx does not come from [Keys].
+func (r *Request) Fail(cause error) {
+	txguard.MarkRollbackOnly(r.Tx, errors.Join(errFailCalled, cause))
+}
+
+var errFailCalled = errors.New("idempotency: the handler called Request.Fail")
 
 type requestKey struct{}
 

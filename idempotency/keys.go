@@ -22,15 +22,15 @@ import (
 // Keys stores idempotency keys and responses in PostgreSQL. Create it with [New]. It is safe for
 // concurrent use, and any number of processes may share the table.
 type Keys struct {
-	pool         *pgxpool.Pool
-	cfg          Config
-	location     string // see origin.Location
-	sql          statements
-	budget       *pgtx.Budget
-	tracer       handlerTracer // usually nil
-	warnedUnused sync.Map      // set of operation and ServeMux pattern
-	checked      atomic.Bool
-	inFlight     sync.Map // tenant, operation and key to a channel that is closed when the call returns
+	pool     *pgxpool.Pool
+	cfg      Config
+	location string // see origin.Location
+	sql      statements
+	budget   *pgtx.Budget
+	tracer   handlerTracer // usually nil
+	warned   sync.Map      // set of operation, ServeMux pattern and warning
+	checked  atomic.Bool
+	inFlight sync.Map // tenant, operation and key to a channel that is closed when the call returns
 }
 
 // New returns Keys that use pool, which the caller closes. It does not connect, and it reports all

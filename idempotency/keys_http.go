@@ -180,17 +180,29 @@ func (k *Keys) serve(operation string, h httpHandler, w http.ResponseWriter, r *
 			}
 		}
 		answer := response.result()
+		if !answer.failed() && looksLikeHTTPError(answer.Header, answer.Body) {
+			k.warnOnce(operation, r, hiddenErrorWarning)
+		}
 		answer.ResourceType = request.ResourceType
 		answer.ResourceID = request.ResourceID
 		return answer, err
-	}, func() { k.warnUnused(operation, r) })
+	}, func() { k.warnOnce(operation, r, unusedWarning) })
 	return call, answer, err
 }
 
-// warnUnused logs once per route. Such a handler usually writes through another connection.
-func (k *Keys) warnUnused(operation string, r *http.Request) {
-	if _, warned := k.warnedUnused.LoadOrStore([2]string{operation, r.Pattern}, true); !warned {
-		k.cfg.Logger.WarnContext(r.Context(), "handler did not use its transaction, so a retry can repeat its changes: "+
-			"write through idempotency.FromContext(ctx).Tx", "operation", operation, "path", r.URL.Path)
+const (
+	// Such a handler usually writes through another connection.
+	unusedWarning = "handler did not use its transaction, so a retry can repeat its changes: " +
+		"write through idempotency.FromContext(ctx).Tx"
+
+	// http.TimeoutHandler passes on the first status with the last headers, which a success may also have.
+	hiddenErrorWarning = "response has a success status and looks like that of http.Error, so a middleware may have dropped an error status: " +
+		"put timeout middleware outside of the keyed handler, or call Request.Fail"
+)
+
+// warnOnce logs a warning once per route.
+func (k *Keys) warnOnce(operation string, r *http.Request, warning string) {
+	if _, warned := k.warned.LoadOrStore([...]string{operation, r.Pattern, warning}, true); !warned {
+		k.cfg.Logger.WarnContext(r.Context(), warning, "operation", operation, "path", r.URL.Path)
 	}
 }

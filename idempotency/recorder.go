@@ -1,6 +1,7 @@
 package idempotency
 
 import (
+	"bytes"
 	"maps"
 	"net/http"
 	"strconv"
@@ -17,7 +18,7 @@ type recorder struct {
 	commit            func(status int) bool // reports whether a status commits; nil if there is nothing to commit
 	answer            Answer                // zero until WriteHeader
 
-	errorHeadersAtStatus bool // header had those of http.Error at the last WriteHeader
+	heldNosniff []string // see hidesError
 }
 
 func newRecorder(outer http.ResponseWriter) *recorder {
@@ -30,13 +31,15 @@ func (w *recorder) Header() http.Header { return w.header }
 // exception, a failure replaces a success, and a status that rolls back replaces one that commits, so
 // that a handler's partial work is not committed.
 func (w *recorder) WriteHeader(status int) {
-	w.errorHeadersAtStatus = hasErrorHeaders(w.header)
 	if w.written() && status >= http.StatusBadRequest && (!w.answer.failed() || (w.commit != nil && w.commit(w.answer.Status) && !w.commit(status))) {
 		w.header.Del("Content-Length")
 		w.answer = Answer{}
 	}
 	if !w.written() && status/100 != 1 {
+		w.restoreNosniff()
 		w.answer = Answer{Status: status, Header: headerChanges(w.inherited, w.header)}
+		w.heldNosniff = w.header[nosniffHeader]
+		delete(w.header, nosniffHeader)
 	}
 }
 
@@ -46,7 +49,9 @@ func (w *recorder) Write(p []byte) (int, error) {
 	if !w.written() {
 		w.WriteHeader(w.defaultStatus)
 	}
-	w.revealHiddenError()
+	if w.hidesError(p) {
+		w.WriteHeader(http.StatusInternalServerError)
+	}
 	if len(p) > 0 && (w.answer.Status == http.StatusNoContent || w.answer.Status == http.StatusNotModified) {
 		return 0, http.ErrBodyNotAllowed
 	}
@@ -57,6 +62,27 @@ func (w *recorder) Write(p []byte) (int, error) {
 	}
 	w.answer.Body = append(w.answer.Body, p...)
 	return len(p), nil
+}
+
+const nosniffHeader = "X-Content-Type-Options"
+
+// hidesError reports whether p is the message of an http.Error that follows a success. A writer that
+// passes on only the first status drops that of the error, but not its headers. WriteHeader holds one
+// of them back, so that it is present only if it was set after the status.
+func (w *recorder) hidesError(p []byte) bool {
+	return !w.answer.failed() && looksLikeHTTPError(w.header, p)
+}
+
+func (w *recorder) restoreNosniff() {
+	if w.heldNosniff != nil && w.header[nosniffHeader] == nil {
+		w.header[nosniffHeader] = w.heldNosniff
+	}
+	w.heldNosniff = nil
+}
+
+// looksLikeHTTPError reports whether a response has the headers of http.Error, and ends with a line.
+func looksLikeHTTPError(h http.Header, body []byte) bool {
+	return bytes.HasSuffix(body, []byte("\n")) && h.Get(nosniffHeader) == "nosniff" && h.Get("Content-Type") == "text/plain; charset=utf-8"
 }
 
 // SetReadDeadline supports http.ResponseController.
@@ -88,6 +114,7 @@ func (w *recorder) result() Answer {
 	if !w.written() {
 		w.WriteHeader(w.defaultStatus)
 	}
+	w.restoreNosniff()
 	length := w.header.Get("Content-Length")
 	if length != w.answer.Header.Get("Content-Length") && length != strconv.Itoa(len(w.answer.Body)) {
 		w.header.Del("Content-Length") // it was set late, so Write has not enforced it

@@ -80,6 +80,14 @@ func AttemptOf(tx pgx.Tx) Attempt {
 	return a
 }
 
+// MarkRollbackOnly makes Run return err, and every further statement fail with it. It does nothing if tx
+// is not guarded.
+func MarkRollbackOnly(tx pgx.Tx, err error) {
+	if t, ok := tx.(*handlerTx); ok {
+		t.scope.guard.markRollbackOnly(err)
+	}
+}
+
 // Result tells the owner of the transaction what remains to do. After an error only Held and
 // Used are set.
 type Result struct {
