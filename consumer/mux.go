@@ -1,12 +1,14 @@
 package consumer
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/ackafter/ackafter/consumer/internal/jsonbody"
 	"github.com/ackafter/ackafter/internal/validate"
 )
 
@@ -14,7 +16,8 @@ import (
 type Mux[Tx any] struct {
 	// Handlers maps each type, which may be empty, to its handler. If a type has no handler, Mux
 	// tries it without JSON quotes, which Spring and Kafka Connect add to headers. If the empty
-	// type has no handler, Mux tries the type in the body of a structured CloudEvent.
+	// type has no handler, Mux tries the type in the body of a structured CloudEvent. A Slack
+	// interaction whose type has no handler goes to the handler for the empty type.
 	Handlers map[string]Handler[Tx]
 	// Type returns the type of a message, and must be safe for concurrent use. Nil means
 	// Message.Type. SkipUnknown requires Type if producers may not set a type, as with Kafka.
@@ -50,6 +53,9 @@ func (x Mux[Tx]) Handle(ctx context.Context, tx Tx, m *Message) error {
 		typ = fallbackType(typ, m)
 		h, ok = x.Handlers[typ]
 	}
+	if !ok && isFormPayloadType(typ, m) {
+		h, ok = x.Handlers[""]
+	}
 	switch {
 	case ok:
 		return h.Handle(ctx, tx, m)
@@ -84,6 +90,17 @@ func fallbackType(typ string, m *Message) string {
 		return plain
 	}
 	return typ
+}
+
+// isFormPayloadType reports whether typ comes from the form field "payload", as in a Slack interaction.
+// Programs that handle those under the empty type must keep receiving them.
+func isFormPayloadType(typ string, m *Message) bool {
+	if !bytes.HasPrefix(m.Body, []byte("payload=")) {
+		return false
+	}
+	var payload struct{ Type string }
+	err := json.Unmarshal(jsonbody.FromForm("application/x-www-form-urlencoded", m.Body), &payload)
+	return err == nil && payload.Type == typ
 }
 
 // needsType reports whether x or a nested Mux relies on Message.Type, and whether one that does

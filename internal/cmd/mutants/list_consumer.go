@@ -107,4 +107,6 @@ var consumerMutants = []mutant{
 		"if len(lost) > 0 {", "if false {", "./consumer", "LogsWhatAWrapperDisables"},
 	{"wrapper: StrictTx does not abort the caller's own transaction", "internal/postgres/sqltx/sqltx.go",
 		"if errors.Is(reported, errReported) {", "if reported != nil {", "./inbox", "StrictTxProtects"},
+	{"a Slack interaction misses the handler for the empty type", "consumer/mux.go",
+		"if !ok && isFormPayloadType(typ, m) {", "if false {", "./consumer", "SlackInteraction"},
 }
