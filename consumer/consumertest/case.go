@@ -45,6 +45,11 @@ type Case struct {
 	// for messages whose order matters.
 	Messages []*consumer.Message
 
+	// Changed is the body of the first message with a change that its calls through Env.HTTP depend on,
+	// such as another amount. Run then checks that the changed message, as after an operator's edit, does not
+	// commit with the result of the original's call. Nil omits that check.
+	Changed []byte
+
 	// Refused lists the IDs of messages that the handler must reject. The test fails unless exactly these
 	// end up in failed_messages.
 	Refused []string

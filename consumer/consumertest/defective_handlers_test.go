@@ -117,6 +117,10 @@ func pays(key func(context.Context) string) consumertest.Case {
 var errPlain = errors.New("no such account")
 
 var wrong = map[string]wrongHandler{
+	"missing Input": {
+		changedCharge(func(payment) []steps.Option { return nil }),
+		[]string{"changed_after_rollback", "cents=9000", "steps.Input"},
+	},
 	"pool": {
 		handler(ledger, func(e consumertest.Env) func(context.Context, pgx.Tx, payment) error {
 			return func(ctx context.Context, _ pgx.Tx, p payment) error {

@@ -28,6 +28,7 @@
 //	connection_cut           the connection is reset before each statement, and before the commit
 //	commit_reply_lost        the server commits, but its response is lost
 //	provider_response_lost   a step gets no response through Env.HTTP, and must not count that as a refusal
+//	changed_after_rollback   the first message rolls back, and returns with the body Case.Changed
 //	drain_deadline           a shutdown times out while the handler is running
 //	every_message_twice      each message is delivered twice in a row
 //	stream_replayed          all messages are delivered again at the end

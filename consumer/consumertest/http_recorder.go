@@ -31,6 +31,7 @@ type request struct {
 	key     string // the Idempotency-Key header
 	stepKey string // of the step that made the request, which may send it in any form
 	text    string // URL, body and headers
+	body    string
 }
 
 // keyHeader is the conventional header, specified in an IETF draft.
@@ -82,7 +83,7 @@ func (c *httpRecorder) record(r *http.Request, body []byte) {
 	if step.WithoutKeys {
 		return // the step does not repeat the call
 	}
-	made := request{target: r.Method + " " + r.URL.Redacted(), key: r.Header.Get(keyHeader), stepKey: step.Key}
+	made := request{target: r.Method + " " + r.URL.Redacted(), key: r.Header.Get(keyHeader), stepKey: step.Key, body: string(body)}
 	if inv, ok := r.Context().Value(invocationKey{}).(*invocation); ok {
 		made.id = strings.Join(inv.ids, ", ")
 	} else if m := consumer.MessageFrom(r.Context()); m != nil {

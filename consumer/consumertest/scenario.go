@@ -14,11 +14,12 @@ type fault struct {
 	run         func(*scenario)
 
 	needsProvider bool // it applies only to a handler that sends a POST or PATCH through Env.HTTP
+	needsChanged  bool // it applies only if Case.Changed is set
 }
 
 // faults returns all faults, the slowest first.
 func faults() []fault {
-	return slices.Concat(crashFaults(), concurrencyFaults(), errorFaults(), networkFaults(), deliveryFaults())
+	return slices.Concat(crashFaults(), concurrencyFaults(), errorFaults(), networkFaults(), deliveryFaults(), changeFaults())
 }
 
 // scenario is the subtest of one fault.

@@ -37,4 +37,6 @@ var stepsMutants = []mutant{
 		`if u.Tenant == "" || u.Idle {`, "if true {", "./steps", "UndoOrphans"},
 	{"steps: an orphan is not verified", "steps/orphan.go",
 		"err == nil && !orphan", "false", "./steps", "UndoOrphans"},
+	{"consumertest: a missing Input passes", "consumer/consumertest/scenario_change.go",
+		"if len(missing) > 0 {", "if false {", "./consumer/consumertest", "/missing_Input"},
 }

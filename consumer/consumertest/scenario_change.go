@@ -1,0 +1,89 @@
+package consumertest
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/consumer"
+)
+
+// changeFaults returns the faults that change a message's content.
+func changeFaults() []fault {
+	return []fault{{
+		name:         "changed_after_rollback",
+		description:  "The first message was rolled back after its handler had run. It then returned with the body Case.Changed.",
+		run:          changedAfterRollback,
+		needsChanged: true,
+	}}
+}
+
+func changedAfterRollback(sc *scenario) {
+	original := sc.fixture.Messages[0]
+	changed := *original
+	changed.Body = sc.fixture.Changed
+	needed := sc.stableCalls(&changed)
+
+	r := sc.fixture.newRun(sc.t)
+	earlier := r.rollBack(original).calls.contents()
+	w := r.process(workerOptions{single: true, source: newSource(&changed)})
+	if len(r.outcome().setAside) > 0 {
+		return // for example with steps.ErrMismatch
+	}
+	made := slices.Concat(earlier, w.calls.contents())
+	missing := slices.DeleteFunc(needed, func(call string) bool { return slices.Contains(made, call) })
+	if len(missing) > 0 {
+		sc.report("It was committed with the result of this call:\n\n"+indent(strings.Join(earlier, "\n"))+
+			"\n\nBy itself, it makes this call instead:\n\n"+indent(strings.Join(missing, "\n")),
+			"Pass the values that the call depends on to steps.Do with steps.Input.")
+	}
+}
+
+// stableCalls returns the calls that m makes in both of two runs. Others vary for reasons such as the time.
+func (sc *scenario) stableCalls(m *consumer.Message) []string {
+	calls := func() []string {
+		return sc.fixture.newRun(sc.t).process(workerOptions{single: true, source: newSource(m)}).calls.contents()
+	}
+	first := calls()
+	if len(first) == 0 {
+		sc.t.Fatal("consumertest: Case.Changed: with this body, the handler sends no POST or PATCH through Env.HTTP")
+	}
+	second := calls()
+	return slices.DeleteFunc(first, func(call string) bool { return !slices.Contains(second, call) })
+}
+
+// rollBack handles m, and stops the worker before it commits.
+func (r *run) rollBack(m *consumer.Message) *worker {
+	handled := make(chan struct{})
+	w := r.start(workerOptions{single: true, source: newSource(m),
+		config: func(c *consumer.Config[pgx.Tx]) { c.DrainTimeout = pollInterval },
+		hooks: hooks{handled: func(ctx context.Context, _ *invocation, _ pgx.Tx, _ error) error {
+			select {
+			case handled <- struct{}{}:
+			case <-ctx.Done():
+			}
+			<-ctx.Done()
+			return ctx.Err()
+		}}})
+	select {
+	case <-handled:
+	case <-w.settled():
+	}
+	w.stop()
+	return w
+}
+
+// contents returns the target and body of each request, without the step's key, which differs between runs.
+func (c *httpRecorder) contents() []string {
+	var contents []string
+	for _, r := range c.list() {
+		content := r.target + " " + r.body
+		if r.stepKey != "" {
+			content = strings.ReplaceAll(content, r.stepKey, "KEY")
+		}
+		contents = append(contents, content)
+	}
+	return contents
+}
