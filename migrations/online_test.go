@@ -185,3 +185,26 @@ func TestInterruptedIndexBuildIsRepeatedOnceByConcurrentCalls(t *testing.T) {
 
 	u.requireComplete(t)
 }
+
+// The last transaction of a concurrent build marks the index as valid. If it committed after the lock was
+// released, another call of Apply would drop the index meanwhile, and fail with "tuple concurrently updated".
+func TestIndexBuildCommitsBeforeItsLockIsReleased(t *testing.T) {
+	t.Parallel()
+	u := newUpgrade(t)
+	run(t, u.pool, `create table public.builds (locked bool);
+create function public.at_commit() returns trigger language plpgsql as $$ begin
+	update public.builds set locked = exists (select from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()) where locked is null;
+	return null;
+end $$;
+create constraint trigger at_commit after insert on public.builds initially deferred for each row execute function public.at_commit();
+create function public.after_build() returns event_trigger language plpgsql as $$ begin
+	insert into public.builds select null where current_query() like 'create index concurrently%';
+end $$;
+create event trigger after_build on ddl_command_end execute function public.after_build()`)
+
+	require.NoError(t, Apply(testContext(t), u.pool, u.cfg))
+
+	var locked bool
+	require.NoError(t, u.pool.QueryRow(testContext(t), "select bool_and(locked) from public.builds").Scan(&locked))
+	require.True(t, locked)
+}

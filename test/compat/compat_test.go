@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // Guarantee: D8.
@@ -113,9 +114,15 @@ type worker struct {
 
 func start(t testing.TB, program string, db *pgtest.DB, args ...string) worker {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	cmd := exec.CommandContext(ctx, program, append([]string{db.Schema}, args...)...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), "DATABASE_URL="+pgtest.URL(t)), t.Output()
+	return startOn(t, pgtest.URL(t), program, append([]string{db.Schema}, args...)...)
+}
+
+func startOn(t testing.TB, url, program string, args ...string) worker {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testmain.Size(2*time.Minute, 20*time.Minute))
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env = append(os.Environ(), "DATABASE_URL="+url)
+	cmd.Stderr = t.Output()
 	kill := sync.OnceFunc(func() { cancel(); _ = cmd.Wait() })
 	t.Cleanup(kill)
 	in, err := cmd.StdinPipe()

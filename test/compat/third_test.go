@@ -25,12 +25,17 @@ func TestDataInTheThirdReleasesTablesOpens(t *testing.T) {
 		return string(out)
 	}
 	run(build(t, unpack(t, "f02a3a1"), "./testdata/third"), "write")
-	for _, table := range []string{"entity_versions", "outbox_scheduled", "timeline"} {
+	for _, table := range thirdReleaseTables {
 		require.NotZero(t, db.Int(t, "select count(*) from %s."+table), table)
 	}
 	db.MustExec(t, "update %s.outbox_scheduled set not_before = now()")
+	current := build(t, ".", "./testdata/third")
+	db.MustExec(t, "update %s.outbox_leases set owner = 'crashed', expires_at = now() + interval '5 seconds'")
 
-	out := run(build(t, ".", "./testdata/third"), "resume")
+	out := run(current, "resume")
 
-	require.Equal(t, "handled resume stale: true\npublished reminder \"due\\x00\\xff\"\n", out)
+	require.Equal(t, `handled resume stale: true
+published slow "leased", leases in force: 0
+published reminder "due\x00\xff", leases in force: 0
+`, out)
 }

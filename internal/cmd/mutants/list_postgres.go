@@ -17,4 +17,6 @@ var postgresMutants = []mutant{
 		"stalled && overflow == nil", "stalled && false", "./internal/postgres/pgtx", "LeavesOneConnection"},
 	{"pgtx: read-only connections are reused", "internal/postgres/pgtx/conn.go",
 		"pgerr.ReadOnlyTransaction, pgerr.InsufficientPrivilege", "pgerr.InsufficientPrivilege", "./internal/postgres/pgtx", "ReplacesReadOnly"},
+	{"migrations: an index build commits after its lock is released", "internal/postgres/indexes/build.go",
+		`gap.CreateSQL(schema), "begin", "commit")`, "gap.CreateSQL(schema))", "./migrations", "CommitsBeforeItsLock"},
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/outbox"
@@ -31,27 +32,44 @@ func main() {
 			if err != nil || stale {
 				return err
 			}
-			return outbox.Writer{Schema: schema}.Write(ctx, tx, outbox.Event{ID: "reminder", Topic: "orders", Type: "expired",
-				Body: []byte("due\x00\xff"), NotBefore: time.Now().Add(time.Hour)})
+			return outbox.Writer{Schema: schema}.Write(ctx, tx,
+				outbox.Event{ID: "slow", Topic: "orders", Key: "k", Type: "paid", Body: []byte("leased")},
+				outbox.Event{ID: "reminder", Topic: "orders", Key: "k", Type: "expired", Body: []byte("due\x00\xff"), NotBefore: time.Now().Add(time.Hour)})
 		})
 		check(err)
 	}
-	if verb == "write" {
-		return
+	count := func(from string) (n int) {
+		check(pool.QueryRow(ctx, "select count(*) from "+schema+"."+from).Scan(&n))
+		return n
 	}
-	dispatcher, err := outbox.New(outbox.Config{Pool: pool, Schema: schema, Publisher: printer{cancel}})
+	publisher := publisherFunc(func(m *consumer.Message) {
+		for verb == "write" { // hang until the call has a lease, and then crash
+			if count("outbox_leases") > 0 {
+				os.Exit(0)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		fmt.Printf("published %s %q, leases in force: %d\n", m.ID, m.Body, count("outbox_leases where owner = 'crashed' and expires_at > now()"))
+		if m.ID == "reminder" {
+			cancel()
+		}
+	})
+	dispatcher, err := outbox.New(outbox.Config{Pool: pool, Schema: schema, Publisher: publisher})
 	check(err)
 	_ = dispatcher.Run(ctx) // the test compares the output
 }
 
-// printer prints the first batch, and then stops the program.
-type printer struct{ stop func() }
+// publisherFunc is a publisher whose slow calls continue under a lease.
+type publisherFunc func(*consumer.Message)
 
-func (p printer) Publish(_ context.Context, messages []*consumer.Message) []error {
+func (publisherFunc) Target(*consumer.Message) brokers.Target {
+	return brokers.Target{Name: "receiver", Concurrency: 2}
+}
+
+func (publish publisherFunc) Publish(_ context.Context, messages []*consumer.Message) []error {
 	for _, m := range messages {
-		fmt.Printf("published %s %q\n", m.ID, m.Body)
+		publish(m)
 	}
-	p.stop()
 	return make([]error, len(messages))
 }
 
