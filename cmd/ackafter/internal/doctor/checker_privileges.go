@@ -89,6 +89,9 @@ func (c *checker) privileges(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := catalog.Check(pgtx.VersionGrants); err != nil && !c.isWorker() {
+		c.addf(Note, "for migrations.Apply and migrations.Start: %s", remedy(err))
+	}
 	var complete, others []string
 	for _, component := range components {
 		err := c.checkRequired(ctx, catalog, component)
