@@ -24,7 +24,8 @@ type intent struct {
 	Metadata map[string]string `json:"metadata"`
 }
 
-// server replays the first response for each key, errors included. A payment method's name is the
+// server follows https://docs.stripe.com/api/errors, and replays the first response for each key,
+// errors included. A payment method's name is the
 // status that its intent gets, or "declined" for a card error.
 type server struct {
 	mu            sync.Mutex
