@@ -119,7 +119,7 @@ var errPlain = errors.New("no such account")
 var wrong = map[string]wrongHandler{
 	"missing Input": {
 		changedCharge(func(payment) []steps.Option { return nil }),
-		[]string{"changed_after_rollback", "cents=9000", "steps.Input"},
+		[]string{"fault/changed_after_rollback", "cents=9000", "steps.Input"},
 	},
 	"pool": {
 		handler(ledger, func(e consumertest.Env) func(context.Context, pgx.Tx, payment) error {
