@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 // withoutKeys is h in a transaction of its own.
@@ -89,34 +90,35 @@ func BenchmarkCompareRequests(b *testing.B) {
 }
 
 func compare(b *testing.B, s *shop, h handler) {
-	const rounds, requests = 9, 600
+	const rounds, requests = 20, 300
 	plain, keyed := httptest.NewServer(withoutKeys(s.Pool, h)), httptest.NewServer(s.handle(config{}, h))
 	defer plain.Close()
 	defer keyed.Close()
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}, Timeout: testTimeout}
 	defer client.CloseIdleConnections()
-	figures := map[string][]float64{}
-	note := func(unit string, figure float64) { figures[unit] = append(figures[unit], figure) }
-	for range rounds * b.N {
+	newKeys := func() []string {
 		keys := make([]string, requests)
 		for i := range keys {
 			keys[i] = rand.Text()
 		}
-		rate := func(name, url string) float64 {
-			began := time.Now()
-			took := load(b, client, url, keys)
-			rate := requests / time.Since(began).Seconds()
-			note(name+"-req/s", rate)
-			note(name+"-p50-ms", percentile(took, 50))
-			note(name+"-p99-ms", percentile(took, 99))
-			return rate
-		}
-		without, first, replay := rate("plain", plain.URL), rate("keys", keyed.URL), rate("replay", keyed.URL)
-		note("keys/plain", first/without)
-		note("replay/keys", replay/first)
+		return keys
 	}
-	for unit, all := range figures {
-		b.ReportMetric(percentile(all, 50), unit)
+	known := newKeys()
+	load(b, client, keyed.URL, known)
+	took := map[string][]float64{}
+	contender := func(name, url string, keys func() []string) turns.Contender {
+		return turns.Contender{Name: name, Turn: func() float64 {
+			turnKeys := keys()
+			began := time.Now()
+			took[name] = append(took[name], load(b, client, url, turnKeys)...)
+			return requests / time.Since(began).Seconds()
+		}}
+	}
+	turns.Compare(b, rounds, contender("plain", plain.URL, newKeys), contender("keys", keyed.URL, newKeys),
+		contender("replay", keyed.URL, func() []string { return known }))
+	for name, all := range took {
+		b.ReportMetric(percentile(all, 50), name+"-p50-ms")
+		b.ReportMetric(percentile(all, 99), name+"-p99-ms")
 	}
 }
 

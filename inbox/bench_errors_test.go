@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,23 +16,22 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
-// BenchmarkCompareRareBranch compares how long 1900 good messages take among 100 whose SQL fails,
+// BenchmarkCompareRareBranch compares the rate of 1900 good messages among 100 whose SQL fails,
 // and alone.
 func BenchmarkCompareRareBranch(b *testing.B) {
 	db := pgtest.New(b)
 	db.MustExec(b, "create table %s.effects (id text)")
-	var ratios []float64
-	for b.Loop() {
-		for _, code := range []string{"42703", "42P01", "42883", "42501"} {
-			alone := timeOfTheGood(b, db, "")
-			ratios = append(ratios, timeOfTheGood(b, db, code).Seconds()/alone.Seconds())
-		}
-	}
-	slices.Sort(ratios)
-	b.ReportMetric(ratios[len(ratios)/2], "time/alone")
-	b.ReportMetric(slices.Max(ratios), "worst-time/alone")
+	codes := []string{"42703", "42P01", "42883", "42501"}
+	turn := 0
+	turns.Compare(b, 2*len(codes),
+		turns.Contender{Name: "alone", Turn: func() float64 { return 1900 / timeOfTheGood(b, db, "").Seconds() }},
+		turns.Contender{Name: "among-failures", Turn: func() float64 {
+			turn++
+			return 1900 / timeOfTheGood(b, db, codes[turn%len(codes)]).Seconds()
+		}})
 }
 
 // timeOfTheGood lets each 20th of 2000 messages fail with code, or leaves it out if that is empty.

@@ -2,7 +2,6 @@ package inbox_test
 
 import (
 	"context"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -13,35 +12,43 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/runtest"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
-// BenchmarkCompareOnce alternates transactions that claim a message and update an account, and compares
-// their median durations. The hand-written insert stores no hash.
+// BenchmarkCompareOnce runs transactions that claim a message and update an account. The hand-written
+// insert stores no hash.
 func BenchmarkCompareOnce(b *testing.B) {
-	h, ctx, body := newByHand(b), b.Context(), make([]byte, 200)
-	var took [2][]time.Duration
-	const n = 10000
-	for i := range n {
-		id, began := strconv.Itoa(i), time.Now()
-		require.NoError(b, pgx.BeginFunc(ctx, h.Pool, func(tx pgx.Tx) (err error) {
-			if i%2 == 0 {
-				_, err = tx.Exec(ctx, h.insert, subscriber, id)
-			} else {
-				_, err = inbox.Once(ctx, tx, inbox.Delivery{Subscriber: subscriber, ID: id, Body: body, Schema: h.Schema})
+	const rounds, perTurn = 50, 100
+	h := newByHand(b)
+	ctx := b.Context()
+	body := make([]byte, 200)
+	n := 0
+	contender := func(name string, claim func(tx pgx.Tx, id string) error) turns.Contender {
+		return turns.Contender{Name: name, Turn: func() float64 {
+			began := time.Now()
+			for range perTurn {
+				n++
+				require.NoError(b, pgx.BeginFunc(ctx, h.Pool, func(tx pgx.Tx) error {
+					if err := claim(tx, strconv.Itoa(n)); err != nil {
+						return err
+					}
+					_, err := tx.Exec(ctx, h.update, n%1000, 1)
+					return err
+				}))
 			}
-			if err == nil {
-				_, err = tx.Exec(ctx, h.update, i%1000, 1)
-			}
+			return perTurn / time.Since(began).Seconds()
+		}}
+	}
+	turns.Compare(b, rounds,
+		contender("by-hand", func(tx pgx.Tx, id string) error {
+			_, err := tx.Exec(ctx, h.insert, subscriber, id)
+			return err
+		}),
+		contender("Once", func(tx pgx.Tx, id string) error {
+			_, err := inbox.Once(ctx, tx, inbox.Delivery{Subscriber: subscriber, ID: id, Body: body, Schema: h.Schema})
 			return err
 		}))
-		took[i%2] = append(took[i%2], time.Since(began))
-	}
 	require.Equal(b, n, h.Processed(b))
-	slices.Sort(took[0])
-	slices.Sort(took[1])
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(1/took[1][n/4].Seconds(), "Once-msgs/s")
-	b.ReportMetric(float64(took[0][n/4])/float64(took[1][n/4]), "Once/by-hand")
 }
 
 // BenchmarkCompareQueueOne measures the cost of checking the row count.

@@ -19,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 // dueRetries is a backlog in failed_messages with the IDs 0, 1, 2 and so on.
@@ -119,11 +120,10 @@ func TestDueRetriesSkipPausedTopics(t *testing.T) {
 	d.awaitLeft(0)
 }
 
-// BenchmarkCompareRetryWorkers drains 10,000 retries with 8 workers. One worker would need two
-// minutes, so its rate is measured on 250 of an equal backlog, before and after.
+// BenchmarkCompareRetryWorkers times the beginning of a backlog of retries whose handler takes 10 ms.
 func BenchmarkCompareRetryWorkers(b *testing.B) {
 	rate := func(workers, n int) float64 {
-		d, done := newDueRetries(b, 10_000, "i"), make(chan struct{})
+		d, done := newDueRetries(b, 1000, "i"), make(chan struct{})
 		var handled atomic.Int64
 		began := sync.OnceValue(time.Now)
 		r := d.start(workers, func(context.Context, *consumer.Message) error {
@@ -142,9 +142,7 @@ func BenchmarkCompareRetryWorkers(b *testing.B) {
 		}
 		return float64(n) / time.Since(began()).Seconds()
 	}
-	before, eight, after := rate(1, 250), rate(8, 10_000), rate(1, 250)
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric((before+after)/2, "one-retries/s")
-	b.ReportMetric(eight, "eight-retries/s")
-	b.ReportMetric(2*eight/(before+after), "eight/one")
+	turns.Compare(b, 8,
+		turns.Contender{Name: "one", Turn: func() float64 { return rate(1, 50) }},
+		turns.Contender{Name: "eight", Turn: func() float64 { return rate(8, 400) }})
 }

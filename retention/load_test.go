@@ -22,6 +22,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 // endlessSource always has new messages, and counts acknowledgments.
@@ -102,7 +103,7 @@ func BenchmarkCompareRetention(b *testing.B) {
 	require.NoError(b, err)
 	db := pgtest.New(b)
 	f, stop := underLoad(b, db, expired)
-	window, rounds := testmain.Size(1500*time.Millisecond, 4*time.Second), testmain.Size(5, 9)
+	window, rounds := testmain.Size(1500*time.Millisecond, 4*time.Second), testmain.Size(8, 12)
 	measure := func(c *Cleaner) (claimed, deleted float64) { // per second
 		ctx, cancel := context.WithTimeout(b.Context(), window)
 		defer cancel()
@@ -120,23 +121,19 @@ func BenchmarkCompareRetention(b *testing.B) {
 		return float64(f.acked.Load()-before) / seconds, deleted / seconds
 	}
 	paced := cleaner(b, db, Config{Keep: month, DutyCycle: Config{}.withDefaults().DutyCycle})
-	series := map[string][]float64{}
-	measure(nil) // to warm up
-	before, _ := measure(nil)
-	for range rounds {
-		beside, deleted := measure(paced)
-		after, _ := measure(nil)
-		for unit, v := range map[string]float64{
-			"alone-msg/s": after, "cleaning-msg/s": beside, "cleaning/alone": 2 * beside / (before + after), "paced-s/million": 1e6 / deleted,
-		} {
-			series[unit] = append(series[unit], v)
-		}
-		before = after
-	}
-	for unit, values := range series {
-		slices.Sort(values)
-		b.ReportMetric(values[rounds/2], unit)
-	}
+	var deleting []float64
+	turns.Compare(b, rounds,
+		turns.Contender{Name: "alone", Turn: func() float64 {
+			claimed, _ := measure(nil)
+			return claimed
+		}},
+		turns.Contender{Name: "cleaning", Turn: func() float64 {
+			claimed, deleted := measure(paced)
+			deleting = append(deleting, deleted)
+			return claimed
+		}})
+	slices.Sort(deleting)
+	b.ReportMetric(1e6/deleting[len(deleting)/2], "paced-s/million")
 	stop()
 	_, deleted := measure(cleaner(b, db, Config{}))
 	b.ReportMetric(1e6/deleted, "unpaced-s/million")

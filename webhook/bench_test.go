@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -30,21 +29,13 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
-// compare alternates rounds that each return a rate, and reports medians. The first warms up.
+// compare runs two functions that return a rate in turns.
 func compare(b *testing.B, rounds int, baseline string, ours, theirs func() float64) {
-	series := map[string][]float64{}
-	for range 1 + rounds {
-		o, t := ours(), theirs()
-		for unit, v := range map[string]float64{"ours-msg/s": o, baseline + "-msg/s": t, "ours/" + baseline: o / t} {
-			series[unit] = append(series[unit], v)
-		}
-	}
-	for unit, values := range series {
-		slices.Sort(values[1:])
-		b.ReportMetric(values[1+rounds/2], unit)
-	}
+	b.Helper()
+	turns.Compare(b, rounds, turns.Contender{Name: baseline, Turn: theirs}, turns.Contender{Name: "webhook", Turn: ours})
 }
 
 func benchBody() string { return `{"text": "` + strings.Repeat(rand.Text(), 39) + `"}` } // 1 KiB
@@ -70,7 +61,7 @@ func BenchmarkCompareWebhookStore(b *testing.B) {
 			began := time.Now()
 			for range connections {
 				senders.Go(func() {
-					for ; time.Since(began) < 400*time.Millisecond; stored.Add(1) {
+					for ; time.Since(began) < 200*time.Millisecond; stored.Add(1) {
 						s.deliver(rand.Text(), body)
 					}
 				})
@@ -79,12 +70,12 @@ func BenchmarkCompareWebhookStore(b *testing.B) {
 			return float64(stored.Load()) / time.Since(began).Seconds()
 		}
 	}
-	compare(b, 11, "bare", round(ours), round(bare))
+	compare(b, 20, "bare", round(ours), round(bare))
 }
 
 // The same runner drains a backlog from the table and from a durable classic queue.
 func BenchmarkCompareWebhookWork(b *testing.B) {
-	for _, size := range []struct{ batch, backlog int }{{1, 2000}, {100, 8000}} {
+	for _, size := range []struct{ batch, backlog int }{{1, 500}, {100, 4000}} {
 		b.Run(fmt.Sprint("batch=", size.batch), func(b *testing.B) {
 			s := newFixture(b, pgtest.New(b), Config{Poll: Config{}.withDefaults().Poll})
 			s.db.MustExec(b, `create table %s.effects (id text)`)
@@ -99,7 +90,7 @@ func BenchmarkCompareWebhookWork(b *testing.B) {
 					return drainRate(b, s.db, source, size.batch, size.backlog)
 				}
 			}
-			compare(b, 5, "rabbitmq", round(s.Endpoint, s.publish), round(rabbitQueue(b, s.db.Schema, s.cfg.Prefetch)))
+			compare(b, 12, "rabbitmq", round(s.Endpoint, s.publish), round(rabbitQueue(b, s.db.Schema, s.cfg.Prefetch)))
 		})
 	}
 }

@@ -3,7 +3,6 @@ package loops
 import (
 	"context"
 	"crypto/rand"
-	"slices"
 	"testing"
 	"time"
 
@@ -15,12 +14,13 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 // BenchmarkComparePush reads one partition with the franz-go recipe and with the native source, in
-// queued batches of 100. It measures from the first handler call to the last, and reports the median ratio.
+// queued batches of 100. It measures from the first handler call to the last.
 func BenchmarkComparePush(b *testing.B) {
-	const n = 20_000
+	const n = 10_000
 	k, l := newTopic(b, 1), newLedger(b)
 	k.publish(ids(0, n)...)
 	cfg, insert := l.config(pgtest.URL(b), nil), l.SQL(`insert into %s.ledger values ($1)`)
@@ -52,17 +52,7 @@ func BenchmarkComparePush(b *testing.B) {
 		l.await(n)
 		return <-took
 	}
-	var ratios []float64
-	for began := time.Now(); len(ratios) < 3 || time.Since(began) < 18*time.Second; {
-		var took [2]time.Duration
-		for turn := range sources {
-			i := (len(ratios) + turn) % 2
-			took[i] = measure(sources[i])
-		}
-		ratios = append(ratios, took[0].Seconds()/took[1].Seconds())
-	}
-	slices.Sort(ratios)
-	b.Logf("ratios: %.2f", ratios)
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric((ratios[(len(ratios)-1)/2]+ratios[len(ratios)/2])/2, "push/native")
+	turns.Compare(b, 12,
+		turns.Contender{Name: "native", Turn: func() float64 { return n / measure(sources[0]).Seconds() }},
+		turns.Contender{Name: "push", Turn: func() float64 { return n / measure(sources[1]).Seconds() }})
 }
