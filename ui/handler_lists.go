@@ -37,8 +37,8 @@ func (h *Handler) groupTotals(r *http.Request) (failures.Filter, groupTotals, er
 func totalsOf(groups []failures.Group) groupTotals {
 	o := groupTotals{Groups: groups, Capped: len(groups) == failures.MaxGroups}
 	for i, g := range groups {
-		o.Messages = o.Messages + g.Messages
-		o.ForGood = o.ForGood + g.ForGood
+		o.Messages += g.Messages
+		o.ForGood += g.ForGood
 		if i == 0 || g.Oldest.Before(o.Oldest) {
 			o.Oldest = g.Oldest
 		}

@@ -318,8 +318,13 @@ func (j *subscriberJudge) blockedWorkers() {
 	}
 }
 
+// Failing reports whether the failure ratio of s is critical.
+func (s *Subscriber) Failing() bool {
+	return s.RecentFailed >= minFailures && s.FailureRatio >= maxFailureRatio
+}
+
 func (j *subscriberJudge) failureRatio() {
-	if j.RecentFailed >= minFailures && j.FailureRatio >= maxFailureRatio {
+	if j.Failing() {
 		text := fmt.Sprintf("%s of the last %s", Number(j.RecentFailed), j.items(Count{N: j.RecentFailed + j.RecentHandled}, "failed", "failed"))
 		j.add(Critical, FailureRatio, text+" ("+j.FailingText()+")", "If a deployment caused it, pause, deploy a fix, resume, and retry the failed messages.")
 	}
@@ -379,7 +384,7 @@ func (j *subscriberJudge) setAside() {
 	s := j.SetAside
 	const advice = "`ackafter failures` groups them by error."
 	if overdue := j.now.Sub(s.NextAttempt); !s.NextAttempt.IsZero() && overdue >= retriesOverdue && len(j.Pauses) == 0 {
-		j.add(Critical, RetriesOverdue, "a retry has been due for "+Span(overdue), fmt.Sprintf("Is a %s running, and does it keep up?", j.noun()))
+		j.add(Critical, RetriesOverdue, "a retry has been due for "+Span(overdue), fmt.Sprintf("Start a %s, or add more.", j.noun()))
 	}
 	var blocked string
 	if s.Blocked.N > 0 {
