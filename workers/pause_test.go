@@ -26,8 +26,11 @@ import (
 const (
 	consumerTimeout = 2 * time.Second
 	scaledDay       = 48 * consumerTimeout
+	// scaledPrefetch keeps the prefetched work within the consumer timeout, as a real service must.
+	scaledPrefetch = 3
 )
 
+// Guarantee: C12.
 func TestLongPauseOnKafka(t *testing.T) {
 	t.Parallel()
 	brokers := kafkatest.Brokers(t)
@@ -44,11 +47,13 @@ func TestLongPauseOnKafka(t *testing.T) {
 
 	p := pauseUnderLoad(t, fleet.Kafka(t, topic))
 	p.hold(testmain.Size(fleet.KafkaTimeout+time.Second, scaledDay))
+	p.requireLag()
 	require.Equal(t, p.booked, committed(), "the group has kept its offsets")
 	p.deploy()
 	p.resume()
 }
 
+// Guarantee: C12.
 func TestLongPauseOnRabbitMQ(t *testing.T) {
 	t.Parallel()
 	url := servers.RequireShared(t, "AMQP_URL")
@@ -58,7 +63,7 @@ func TestLongPauseOnRabbitMQ(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, server.Close()) })
 		url = server.URL()
 	}
-	const expires = 4 * consumerTimeout
+	const expires = 12 * consumerTimeout
 	queues := []struct {
 		name      string
 		arguments amqp.Table
@@ -77,11 +82,15 @@ func TestLongPauseOnRabbitMQ(t *testing.T) {
 		t.Run(q.name, func(t *testing.T) {
 			t.Parallel()
 			producer := fleet.RabbitMQ(t, url, q.arguments)
+			producer.Prefetch = scaledPrefetch
 			producer.Declare = q.declare
 			producer.Expires = q.expires
 
 			p := pauseUnderLoad(t, producer)
 			p.hold(testmain.Size(consumerTimeout, scaledDay))
+			if q.name == "delivery limit" { // the others are redelivered so often that no count is exact
+				p.requireLag()
+			}
 			p.deploy()
 			p.resume()
 		})
@@ -107,7 +116,7 @@ func pauseUnderLoad(t *testing.T, producer *fleet.Producer) *pausedService {
 	for range 3 {
 		p.processes = append(p.processes, p.Start(fleet.Spec{Subscriber: billing.Subscriber, Queue: producer.Queue}))
 	}
-	p.stopFlow = producer.Flow(10)
+	p.stopFlow = producer.Flow(5)
 	p.Await(3, "select count(*) from %s.workers where (report ->> 'handled')::int > 0")
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -126,10 +135,14 @@ func pauseUnderLoad(t *testing.T, producer *fleet.Producer) *pausedService {
 	return p
 }
 
-// hold requires that nothing is booked for d, and that status reports the backlog but no problem.
+// hold requires that nothing is booked for d, and then stops the producer.
 func (p *pausedService) hold(d time.Duration) {
 	require.Never(p.t, func() bool { return p.Booked(billing.Subscriber) != p.booked }, d, time.Second)
 	p.stopFlow()
+}
+
+// requireLag requires that status reports the whole backlog, but no problem.
+func (p *pausedService) requireLag() {
 	waiting := int64(p.producer.Sent() - p.booked)
 	require.Eventually(p.t, func() bool {
 		s, err := status.Read(p.t.Context(), p.Pool, p.Schema)

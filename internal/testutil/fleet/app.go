@@ -77,7 +77,11 @@ func (s Spec) run(ctx context.Context, instrument Instrument) error {
 		if err != nil {
 			return err
 		}
-		app.Consume(ackafter.Consumer{Name: s.Subscriber, Source: source, Handler: consumer.HandlerFunc[pgx.Tx](s.handle)})
+		app.Consume(ackafter.Consumer{
+			Name: s.Subscriber, Source: source, Handler: consumer.HandlerFunc[pgx.Tx](s.handle),
+			// On a slow machine, an automatic retry would come before the operator's.
+			Configure: func(c *consumer.Config[pgx.Tx]) { c.RetryLater = []time.Duration{time.Hour} },
+		})
 	}
 	if s.Dispatch {
 		app.Publish(memory.NewPublisher(memory.New()))

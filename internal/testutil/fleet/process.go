@@ -1,5 +1,6 @@
 // Package fleet runs a service as real processes on real brokers, for tests of what operators see and
-// do. Each process is a copy of the test binary that runs an App with its default settings.
+// do. Each process is a copy of the test binary that runs an App, with the default settings
+// except for delayed retries.
 package fleet
 
 import (

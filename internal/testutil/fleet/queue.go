@@ -27,6 +27,8 @@ const KafkaTimeout = 6 * time.Second
 type Queue struct {
 	Name    string
 	AMQPURL string
+	// Prefetch is that of the RabbitMQ source. Zero means the default.
+	Prefetch int
 	// Declare is that of the RabbitMQ source, without its arguments.
 	Declare *rabbitmq.Topology
 	// Expires is the x-expires of Declare, or zero.
@@ -43,7 +45,7 @@ func (q Queue) source() (consumer.Source, error) {
 			SessionTimeout: KafkaTimeout, RebalanceTimeout: KafkaTimeout, HeartbeatInterval: KafkaTimeout / 12,
 		})
 	}
-	return rabbitmq.New(rabbitmq.Config{URL: q.AMQPURL, Queue: q.Name, Declare: q.topology()})
+	return rabbitmq.New(rabbitmq.Config{URL: q.AMQPURL, Queue: q.Name, Prefetch: q.Prefetch, Declare: q.topology()})
 }
 
 func (q Queue) topology() *rabbitmq.Topology {

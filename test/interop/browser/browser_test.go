@@ -16,12 +16,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/operator/operatortest"
+	"github.com/ackafter/ackafter/internal/testutil/fleet"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/ui"
 )
 
 var screenshots = flag.String("screenshots", "", "write pictures into this directory")
+
+func TestMain(m *testing.M) {
+	fleet.Main(nil)
+	m.Run()
+}
 
 func startBrowser(t *testing.T) *rod.Browser {
 	onPath, _ := launcher.LookPath()
@@ -30,7 +36,7 @@ func startBrowser(t *testing.T) *rod.Browser {
 		servers.Unavailable(t, "Chromium is not installed (apt install chromium; brew install --cask google-chrome; or set CHROMIUM)")
 	}
 	l := launcher.New().Bin(program).Leakless(false).NoSandbox(os.Geteuid() == 0).
-		Set("disable-gpu").Set("disable-quic").Set("disable-component-update").Set("no-proxy-server").
+		Set("hide-scrollbars").Set("disable-gpu").Set("disable-quic").Set("disable-component-update").Set("no-proxy-server").
 		Set("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
 	address, err := l.Launch()
 	require.NoError(t, err)

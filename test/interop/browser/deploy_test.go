@@ -1,71 +1,94 @@
+//go:build unix
+
 package browser
 
 import (
-	"context"
-	"errors"
-	"log/slog"
 	"testing"
-	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/fleet"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/runtest"
+	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
+
+type viewport struct {
+	name, scheme  string
+	width, height int
+}
 
 func TestBadDeployInChromium(t *testing.T) {
 	pgtest.URL(t)
-	b := newTab(t, startBrowser(t).MustPage().MustSetViewport(1280, 720, 1, false))
-	in, err := inbox.NewWithConfig(b.Pool, inbox.Config{Schema: b.Schema})
-	require.NoError(t, err)
-	messages := runtest.Messages(120)
-	// deploy starts three runners, each with its share of ms.
-	deploy := func(result error, ms []*consumer.Message) (stops []func()) {
-		for i := range 3 {
-			_, stop := runtest.Start(t, consumer.Config[pgx.Tx]{
-				Subscriber: "billing", Inbox: in, Attempts: 1, RetryLater: []time.Duration{time.Hour}, Logger: slog.New(slog.DiscardHandler),
-				Handler: consumer.HandlerFunc[pgx.Tx](func(context.Context, pgx.Tx, *consumer.Message) error { return result }),
-			}, ms[i*len(ms)/3:(i+1)*len(ms)/3]...)
-			stops = append(stops, stop)
-		}
-		return stops
+	browser := startBrowser(t)
+	for _, v := range testmain.Variants(0, []viewport{{"phone", "dark", 390, 800}, {"desktop", "light", 1280, 720}}) {
+		t.Run(v.name, func(t *testing.T) {
+			resolveBadDeploy(t, newTab(t, browser.MustPage().MustSetViewport(v.width, v.height, 1, false)), v)
+		})
 	}
-	await := func(want int, sql string) {
-		require.Eventually(t, func() bool { return b.Int(t, sql) == want }, time.Minute, 50*time.Millisecond, sql)
+}
+
+// earlierActivity fills the charts with the healthy hour before the deployment.
+const earlierActivity = `insert into %s.worker_activity (minute, subscriber_id, handled, failed, partition_lag_seconds, queue_lag)
+select date_trunc('minute', now()) - i * interval '1 min', 'shipping', 620 + 110 * sin(i / 7.0) + 40 * sin(i * 1.9), 0, 0, 6 + 4 * sin(i * 1.3)
+from generate_series(1, 60) i`
+
+func resolveBadDeploy(t *testing.T, b *tab, v viewport) {
+	service := fleet.New(t, b.DB)
+	url := servers.RequireShared(t, "AMQP_URL")
+	payments, orders := fleet.RabbitMQ(t, url, nil), fleet.RabbitMQ(t, url, nil)
+	deploy := func(handler fleet.Handler) (processes []*fleet.Process) {
+		for range 3 {
+			processes = append(processes, service.Start(fleet.Spec{Subscriber: "billing", Queue: payments.Queue, Handler: handler}))
+		}
+		return processes
+	}
+	look := func(name string) {
+		t.Helper()
+		require.True(t, b.MustEval("() => document.documentElement.scrollWidth <= innerWidth").Bool(), "%s fits the width", name)
+		b.screenshot(name+"-"+v.name, v.scheme)
 	}
 
-	stops := deploy(errors.New(`book payment: unknown currency "EUR"`), messages[:90])
-	await(90, "select coalesce(sum(failed), 0) from %s.worker_activity")
+	b.MustExec(t, earlierActivity)
+	broken := deploy(fleet.Fails)
+	service.AwaitState("running", service.Start(fleet.Spec{Subscriber: "shipping", Queue: orders.Queue, Dispatch: true}))
+	service.AwaitState("running", broken...)
+	orders.Flow(10)
+	payments.Send(90)
+	service.Await(90, "select coalesce(sum(failed), 0) from %s.worker_activity")
 	b.open(b.home + "/overview?refresh=off")
-	b.requireText("#findings", "90 of the last 90 messages failed")
-	b.screenshot("overview", "light")
-	b.MustSetViewport(390, 800, 1, false)
-	require.True(t, b.MustEval("() => document.documentElement.scrollWidth <= innerWidth").Bool())
-	b.screenshot("overview-phone", "dark")
+	b.requireText("#findings", "messages failed (100%)")
+	b.requireText("#findings", "90 messages have failed")
+	look("overview")
+
 	b.follow("Pause…")
-	b.MustElement("[name=reason]").MustInput("bad deploy")
+	b.MustElement("[name=reason]").MustInput("the new version rejects every payment")
+	look("pause")
 	b.follow("Pause now")
-	await(3, "select count(*) from %s.workers where state = 'paused'")
+	service.AwaitState("paused", broken...)
 	b.open(b.home + "/workers?refresh=off")
 	b.requireText(".pause", "Workers that have obeyed: 3 of 3")
+	look("workers")
 
-	deploy(nil, messages[90:])
-	for _, stop := range stops {
-		stop()
+	payments.Send(30)
+	service.AwaitState("paused", deploy(fleet.Books)...)
+	for _, p := range broken {
+		p.Stop()
 	}
-	await(3, "select count(*) from %s.workers where state = 'paused'")
-	require.Equal(t, 90, b.Processed(t), "the new version starts paused")
-	b.MustSetViewport(1280, 720, 1, false)
+	require.Zero(t, service.Booked("billing"), "the new version starts paused")
+	require.Equal(t, 90, b.Int(t, "select count(*) from %s.failed_messages"))
 	b.follow("Resume…")
 	b.follow("Resume now")
-	await(120, "select count(*) from %s.processed_messages")
+	service.Await(30, "select count(*) from %s.ledger where subscriber = 'billing' and id >= 'pay-0090'")
+
 	b.open(b.home + "/")
+	look("failures")
 	b.follow("Retry…")
 	b.follow("Retry 90")
 	b.requireText("[role=status]", "Queued for retry: 90")
-	await(0, "select count(*) from %s.failed_messages")
-	await(120, "select sum((report ->> 'handled')::int) from %s.workers")
+	service.AwaitBooked("billing", 120)
+	service.Await(0, "select count(*) from %s.failed_messages")
+	b.open(b.home + "/overview?refresh=off")
+	b.requireText("#headline", "Nothing needs attention")
+	look("healthy")
 }
