@@ -17,6 +17,7 @@ func committingEvery(interval time.Duration) rewindtest.NewSource {
 	}
 }
 
+// Guarantee: C11.
 func TestRewind(t *testing.T) {
 	t.Parallel()
 	rewindtest.Run(t, committingEvery(50*time.Millisecond))
@@ -27,6 +28,7 @@ func TestRewindAfterHiddenFailover(t *testing.T) {
 	rewindtest.HiddenFailover(t, committingEvery(time.Hour))
 }
 
+// Guarantee: C11.
 func TestRewindAfterFailoverUnderLoad(t *testing.T) {
 	t.Parallel()
 	rewindtest.FailoverUnderLoad(t, committingEvery(50*time.Millisecond))

@@ -22,6 +22,7 @@ func committingEvery(interval time.Duration) rewindtest.NewSource {
 	}
 }
 
+// Guarantee: C11.
 func TestRewind(t *testing.T) {
 	t.Parallel()
 	rewindtest.Run(t, committingEvery(50*time.Millisecond))
@@ -32,6 +33,7 @@ func TestRewindAfterHiddenFailover(t *testing.T) {
 	rewindtest.HiddenFailover(t, committingEvery(time.Hour))
 }
 
+// Guarantee: C11.
 func TestRewindAfterFailoverUnderLoad(t *testing.T) {
 	t.Parallel()
 	rewindtest.FailoverUnderLoad(t, committingEvery(50*time.Millisecond))
