@@ -29,6 +29,9 @@ type Config struct {
 	// and ConsumeResetOffset is NoResetOffset, so that lost messages make Run
 	// return kafka.ErrOffsetOutOfRange. A ConsumeStartOffset of AtEnd works like kafka.StartLast.
 	//
+	// The source fetches less than FetchMaxPartitionBytes if batches compress well, so that a
+	// partition's response decompresses to about twice that size at most.
+	//
 	// The source handles commits and rebalances, so [New] rejects the autocommit options,
 	// BlockRebalanceOnPoll and the partition and offset callbacks. The context of Run replaces
 	// WithContext. The options are applied to several clients, one after another.
@@ -52,6 +55,8 @@ type settings struct {
 	isolation int8
 	start     kgo.Offset
 	reset     kgo.Offset
+
+	fetchBytes, partitionFetchBytes int32
 }
 
 func newSettings(c Config) (*settings, error) {
@@ -100,6 +105,8 @@ func (s *settings) readOptions() error {
 	s.isolation, _ = client.OptValue(kgo.FetchIsolationLevel).(int8)
 	s.start, _ = client.OptValue(kgo.ConsumeStartOffset).(kgo.Offset)
 	s.reset, _ = client.OptValue(kgo.ConsumeResetOffset).(kgo.Offset)
+	s.fetchBytes, _ = client.OptValue(kgo.FetchMaxBytes).(int32)
+	s.partitionFetchBytes, _ = client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
 	if s.group == "" || len(s.topics) == 0 {
 		return errors.New("kgo.ConsumerGroup and kgo.ConsumeTopics are required")
 	}

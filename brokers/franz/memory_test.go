@@ -5,7 +5,7 @@ import (
 	"time"
 
 	kafkago "github.com/segmentio/kafka-go"
-	"github.com/stretchr/testify/require"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
@@ -13,13 +13,13 @@ import (
 
 // The limit is the formula of docs/kafka.md.
 func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
-	const each, fetchBytes = 48, 1 << 20
+	const each, fetchBytes = 32, 1 << 20
 	partitions := testmain.Size(2, 32)
-	for codec, ratio := range map[kafkago.Compression]int{0: 1, kafkago.Snappy: 2} {
+	for _, codec := range []kafkago.Compression{0, kafkago.Snappy, kafkago.Zstd} { // 1, 20 and thousands to one
 		topic := kafkatest.New(t, kafkatest.Brokers(t), partitions)
-		topic.WriteLarge(partitions, each, codec, kafkatest.LargeMessage/ratio)
+		topic.WriteLarge(partitions, each, codec, 0)
 		backlog := kafkatest.Backlog{Partitions: partitions, Messages: partitions * each, BufferBytes: partitions << 20, Pause: 2 * time.Second}
-		limit := backlog.BufferBytes + partitions*(10<<20+3*fetchBytes*ratio)
-		require.Less(t, kafkatest.HeapDuringPause(t, newSource(t, config(topic)), backlog), limit, codec)
+		limit := backlog.BufferBytes + partitions*(4<<20+6*fetchBytes+2*kafkatest.LargeMessage)
+		assert.Less(t, kafkatest.HeapDuringPause(t, newSource(t, config(topic)), backlog), limit, codec)
 	}
 }

@@ -20,10 +20,11 @@ import (
 // session is the lifetime of one franz-go client. Its poll loop only distributes records and never
 // blocks, so the partitions that a member keeps continue during a rebalance.
 type session struct {
-	settings *settings
-	streams  *push.Source
-	health   *health
-	starts   *startResolver
+	settings  *settings
+	streams   *push.Source
+	health    *health
+	starts    *startResolver
+	fetchSize *fetchSize
 
 	client     *kgo.Client
 	ready      chan struct{} // closed when client is set
@@ -40,6 +41,7 @@ type session struct {
 func newSession(s *settings, streams *push.Source, h *health, starts *startResolver) *session {
 	return &session{
 		settings: s, streams: streams, health: h, starts: starts, ready: make(chan struct{}),
+		fetchSize:  &fetchSize{total: s.fetchBytes, perPartition: s.partitionFetchBytes},
 		commitSoon: make(chan struct{}, 1), partitions: map[partitionID]*partition{}, finishPoll: func() {},
 	}
 }
@@ -51,7 +53,8 @@ func (s *session) run(ctx context.Context) (err error) {
 	ctx, s.end = context.WithCancelCause(ctx)
 	defer s.end(nil)
 	s.client, err = kgo.NewClient(s.settings.with(
-		kgo.WithContext(connected), kgo.WithHooks(s.health), kgo.DisableAutoCommit(), kgo.ConsumeStartOffset(s.settings.start),
+		kgo.WithContext(connected), kgo.WithHooks(s.health, s.fetchSize), kgo.DisableAutoCommit(), kgo.ConsumeStartOffset(s.settings.start),
+		kgo.FetchMaxPartitionBytes(firstFetchBytes),
 		kgo.KeepControlRecords(), // an uncommitted transaction marker looks like a lost message once it expires
 		kgo.OnPartitionsAssigned(s.onAssigned), kgo.AdjustFetchOffsetsFn(s.open),
 		kgo.OnPartitionsRevoked(s.onRevoked), kgo.OnPartitionsLost(s.onLost),
@@ -90,6 +93,7 @@ func (s *session) poll(ctx context.Context) {
 			}
 		}
 	}
+	s.fetchSize.raise()
 }
 
 func (s *session) distribute(id partitionID, topicID string, fetched kgo.FetchPartition) {

@@ -16,7 +16,7 @@ import (
 func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 	const each, fetchBytes = 24, 2 << 20
 	partitions := testmain.Size(2, 32)
-	for _, codec := range []kafkago.Compression{0, kafkago.Snappy} {
+	for _, codec := range []kafkago.Compression{0, kafkago.Snappy, kafkago.Zstd} {
 		topic := kafkatest.New(t, kafkatest.Brokers(t), partitions)
 		topic.WriteLarge(partitions, each, codec, 0)
 		config := topic.Config()
