@@ -93,6 +93,23 @@ func TestStartTimeout(t *testing.T) {
 	}
 }
 
+func TestStartTimeoutDuringACheckNamesTheEarlierCause(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		f := newFixture(t)
+		checks := 0
+		f.cfg.Inbox = checked{f.broker, f.inbox, func(ctx context.Context, _ consumer.Plan) error {
+			checks++
+			if checks == 1 {
+				return fmt.Errorf("%w: connection refused", consumer.ErrOutage)
+			}
+			<-ctx.Done()
+			return fmt.Errorf("%w: %w", consumer.ErrOutage, ctx.Err())
+		}}
+		f.start()
+		require.ErrorContains(t, f.wait(), "connection refused")
+	})
+}
+
 // The context of a hanging check is canceled.
 func TestStartTimeoutReachesTheCheck(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
