@@ -30,6 +30,7 @@ const (
 	user, password    = "shop", "correct"
 	partitions        = 6
 	unreplicatedTopic = "shop.unreplicated"
+	replicaLifetime   = 15 * time.Second // until a source asks the leader for a replica again
 )
 
 // Guarantee: B4.
@@ -46,6 +47,7 @@ func TestKafka(t *testing.T) {
 
 	t.Run("configuration errors", func(t *testing.T) { testKafkaErrors(t, c) })
 	t.Run("check command", func(t *testing.T) { testCheckCommand(t, c, command) })
+	t.Run("cut link", func(t *testing.T) { testKafkaCutLink(t, c) })
 	t.Run("failover", func(t *testing.T) { testKafkaFailover(t, c) })
 }
 
@@ -83,6 +85,35 @@ func (s *countingSource) Run(ctx context.Context, serve func(context.Context, co
 		s.streams.Add(1)
 		return serve(ctx, stream)
 	})
+}
+
+// The worker reads from a follower that loses its leader. That follower reports no error, and looks
+// like an idle partition.
+func testKafkaCutLink(t *testing.T, c *servers.KafkaCluster) {
+	ctx := t.Context()
+	before, err := c.Partitions(ctx, topic)
+	require.NoError(t, err)
+	leader := before[0].Leader.ID
+	follower := (leader + 1) % len(c.Nodes)
+	source, publisher := kafkaClients(t, c, func(config *kafka.Config) { config.Rack = c.Rack(follower) })
+	l := startLoad(t, publisher)
+	l.startWorker(source, consumer.HeaderID(kafka.HeaderID))
+	l.awaitRound(1)
+	l.awaitRound(l.rounds.Load() + 3)
+
+	restore := c.CutLink(follower, leader)
+	defer restore()
+	require.NoError(t, c.AwaitPartitions(ctx, topic, func(p kafkago.Partition) bool { return p.Leader.ID != leader || len(p.Isr) == 2 }))
+	took := l.awaitRound(l.rounds.Load() + 1)
+	t.Logf("link from %d to %d cut: every key is current after %v", follower, leader, took.Round(time.Millisecond))
+	assert.Less(t, took, replicaLifetime+recoveryLimit)
+
+	restore()
+	for _, name := range []string{topic, "__consumer_offsets"} {
+		require.NoError(t, c.AwaitPartitions(ctx, name, func(p kafkago.Partition) bool { return len(p.Isr) == 3 }))
+	}
+	l.expectProgress("link restored")
+	l.audit()
 }
 
 func testKafkaFailover(t *testing.T, c *servers.KafkaCluster) {

@@ -22,6 +22,7 @@ const KafkaSessionLifetime = 20 * time.Second
 const (
 	kafkaSecurePort = kafkaPorts + iota
 	kafkaMutualPort
+	kafkaReplicaPort
 	kafkaClusterPorts
 )
 
@@ -37,6 +38,8 @@ type KafkaCluster struct {
 	Secure, Mutual []string
 	// Certificate is that of the nodes, which also accept it from clients.
 	Certificate *Certificate
+
+	links replicaLinks
 }
 
 // StartKafkaCluster starts a cluster with its data in the empty directory dir.
@@ -61,7 +64,12 @@ func StartKafkaCluster(ctx context.Context, dir string) (*KafkaCluster, error) {
 		voters = append(voters, fmt.Sprintf("%d@%s", id, loopback(i.port(controllerPort))))
 	}
 	for id, node := range c.Nodes {
-		node.config = c.nodeConfig(id, voters)
+		replication := loopback(node.instance.port(kafkaReplicaPort))
+		proxy, err := c.links.listen(id, replication)
+		if err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
+		node.config = c.nodeConfig(id, voters, replication, proxy)
 	}
 	if err := startTogether(ctx, c.Nodes, (*Kafka).Start); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -69,15 +77,22 @@ func StartKafkaCluster(ctx context.Context, dir string) (*KafkaCluster, error) {
 	return c, nil
 }
 
-func (c *KafkaCluster) nodeConfig(id int, voters []string) KafkaConfig {
+// nodeConfig makes a node listen for its followers at replication, which they reach through proxy.
+func (c *KafkaCluster) nodeConfig(id int, voters []string, replication, proxy string) KafkaConfig {
 	const login = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
 	return KafkaConfig{
-		Listeners: []KafkaListener{{"SECURE", "SASL_SSL", c.Secure[id]}, {"MUTUAL", "SASL_SSL", c.Mutual[id]}},
+		Listeners: []KafkaListener{{"SECURE", "SASL_SSL", c.Secure[id]}, {"MUTUAL", "SASL_SSL", c.Mutual[id]}, {"REPLICA", "PLAINTEXT", replication}},
 		Settings: map[string]string{
 			"node.id":                          strconv.Itoa(id),
 			"controller.quorum.voters":         strings.Join(voters, ","),
 			"offsets.topic.replication.factor": strconv.Itoa(clusterSize),
 			"min.insync.replicas":              "2",
+
+			"advertised.listeners":       fmt.Sprintf("BROKER://%s,SECURE://%s,MUTUAL://%s,REPLICA://%s", c.Plain[id], c.Secure[id], c.Mutual[id], proxy),
+			"inter.broker.listener.name": "REPLICA",
+			"replica.lag.time.max.ms":    "8000",
+			"broker.rack":                c.Rack(id),
+			"replica.selector.class":     "org.apache.kafka.common.replica.RackAwareReplicaSelector",
 
 			"authorizer.class.name":     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 			"super.users":               "User:ANONYMOUS",
@@ -109,6 +124,7 @@ func (c *KafkaCluster) Close() (err error) {
 	for _, node := range c.Nodes {
 		err = errors.Join(err, node.Kill(context.Background()), node.Close())
 	}
+	c.links.close()
 	return err
 }
 
