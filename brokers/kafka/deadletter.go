@@ -63,7 +63,7 @@ func NewDeadLetter(c DeadLetterConfig) (*DeadLetter, error) {
 // Validate returns an error unless d was created by [NewDeadLetter].
 func (d *DeadLetter) Validate() error {
 	if d == nil || d.topic == "" {
-		return errors.New("kafka: make the dead letters with NewDeadLetter")
+		return errors.New("kafka: create the DeadLetter with NewDeadLetter")
 	}
 	return nil
 }

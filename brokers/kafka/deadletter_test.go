@@ -253,6 +253,6 @@ func TestInvalidDeadLetterConfig(t *testing.T) {
 	wantText(t, err, "DeadLetterConfig.Brokers", "DeadLetterConfig.Topic is", "DeadLetterConfig.DialTimeout")
 	zero := new(kafka.DeadLetter)
 	for _, err := range []error{zero.Validate(), zero.Check(t.Context(), consumer.Plan{}), zero.Publish(t.Context(), consumer.Failure{Message: &consumer.Message{}})} {
-		wantText(t, err, "make the dead letters with NewDeadLetter")
+		wantText(t, err, "create the DeadLetter with NewDeadLetter")
 	}
 }

@@ -129,9 +129,9 @@ func (h *healthTracker) logStalls(limit time.Duration) {
 		err := p.stallError(limit)
 		switch {
 		case err != nil && !h.stalled[p.name]:
-			h.log.Warn(p.name+" stands still", "error", err)
+			h.log.Warn(p.name+" is stalled", "error", err)
 		case err == nil && h.stalled[p.name]:
-			h.log.Info(p.name + " advances again")
+			h.log.Info(p.name + " is no longer stalled")
 		}
 		h.stalled[p.name] = err != nil
 	}

@@ -48,7 +48,7 @@ func TestStallExcludesIdleTime(t *testing.T) {
 		p, log := testPartition(t, Config{StallAfter: limit})
 		wants := func(what string, healthy bool) {
 			t.Helper()
-			if err := log.health(limit); (err == nil) != healthy || err != nil && !strings.Contains(err.Error(), "stands still") {
+			if err := log.health(limit); (err == nil) != healthy || err != nil && !strings.Contains(err.Error(), "is stalled") {
 				t.Errorf("%s: %v", what, err)
 			}
 		}

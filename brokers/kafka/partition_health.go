@@ -69,10 +69,10 @@ func (p *partitionReader) stallError(limit time.Duration) error {
 	switch settled := p.watermark.position(); {
 	case limit <= 0 || !p.begun || p.paused || time.Since(p.resumed) <= limit:
 	case settled < p.readable && time.Since(p.advanced) > limit:
-		return fmt.Errorf("kafka: %s stands still at offset %d since %s, with %d to go: the message there is not settled",
+		return fmt.Errorf("kafka: %s is stalled at offset %d since %s, with %d messages left: the message there is not settled",
 			p.name, settled, p.advanced.Format(time.RFC3339), p.readable-settled)
 	case settled >= p.readable && !p.openSince.IsZero() && time.Since(p.openSince) > limit:
-		return fmt.Errorf("kafka: %s stands still at offset %d since %s, with %d to go: a producer has an open transaction there; "+
+		return fmt.Errorf("kafka: %s is stalled at offset %d since %s, with %d messages left: a producer has an open transaction there; "+
 			"`kafka-transactions describe-producers --topic %s --partition %d` names it, and `abort` ends one that outlives its transaction.timeout.ms",
 			p.name, p.readable, p.openSince.Format(time.RFC3339), p.highWatermark-p.readable, p.topic, p.stream.partition)
 	}

@@ -71,7 +71,7 @@ func TestOpenTransactionIsNamed(t *testing.T) {
 			p.write("open")
 			topic.Send(0, "behind")
 			w := kafkatest.Start(t, config)
-			healthSays(t, w, "with 2 to go: a producer has an open transaction")
+			healthSays(t, w, "with 2 messages left: a producer has an open transaction")
 			log.await(t, "open transaction")
 			if reason := w.Source.Partitions()[0].Reason; !strings.Contains(reason, "at offset 1 ") {
 				t.Errorf("the reason is %q", reason)
@@ -79,7 +79,7 @@ func TestOpenTransactionIsNamed(t *testing.T) {
 			p.finish(end)
 			w.Want(want...)
 			healthSays(t, w, "<nil>")
-			log.await(t, topic.Name+"/0 advances again")
+			log.await(t, topic.Name+"/0 is no longer stalled")
 		})
 	}
 }
