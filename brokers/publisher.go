@@ -27,7 +27,8 @@ type Publisher interface {
 	//   - [consumer.ErrOutage] (see [Outage]): the broker is unavailable. The dispatcher pauses and
 	//     counts no attempt. Do not use it when only one of several receivers is down. If it
 	//     persists for one message while others are confirmed, it counts as a failed attempt.
-	//   - [ErrBackPressure] or [ErrTargetDown]: only the target of the message is paused.
+	//   - [ErrBackPressure] or [ErrTargetDown]: only the target of the message is paused. Back pressure
+	//     that persists for one message while its target accepts others counts as a failed attempt.
 	//   - an error from [consumer.Permanent]: the message is set aside, and its key continues.
 	//   - any other error: a failed attempt. The message is retried later, honoring
 	//     [consumer.RetryAfter], and blocks only its own topic and key.

@@ -21,6 +21,8 @@ type Targeter interface {
 // batch are passed to one call of Publish, without those of other targets.
 type Target struct {
 	// Name identifies the target. It appears in logs and health reports, so it must not hold secrets.
+	// If all messages of a topic have one target, use the topic as its name: a dispatcher then skips
+	// the target's backlog without reading it. Avoid that name for only some messages of a topic.
 	Name string
 	// Concurrency, if positive, gives each topic and key its own call of Publish, and limits a
 	// dispatcher's concurrent calls for this target.
