@@ -96,17 +96,17 @@ select mod(hashint4(n) & 255, 16), n, 'live' || mod(n, $2), n, '', repeat('x', 2
 // compareTurns reports the median ratio of the rates, and the median of the added p99 delay.
 func compareTurns(b *testing.B, healthy, faulty func() turn) {
 	var ratios, added []float64
-	for range 7 {
+	for range 5 {
 		without := healthy()
 		with := faulty()
+		b.Logf("healthy: %.0f/s, p99 %v; beside dead targets: %.0f/s, p99 %v", without.rate, without.p99, with.rate, with.p99)
 		ratios = append(ratios, with.rate/without.rate)
 		added = append(added, (with.p99 - without.p99).Seconds())
 	}
 	slices.Sort(ratios)
 	slices.Sort(added)
-	b.Logf("ratios %.2f, added p99 %.2f s", ratios, added)
-	b.ReportMetric(ratios[3], "beside-dead/healthy")
-	b.ReportMetric(added[3], "added-p99-s")
+	b.ReportMetric(ratios[2], "beside-dead/healthy")
+	b.ReportMetric(added[2], "added-p99-s")
 }
 
 func isNamedDead(topic string) bool { return topic == "dead" }
@@ -128,6 +128,10 @@ func BenchmarkCompareDeadTargetEvents(b *testing.B) {
 	with := pgtest.New(b)
 	insertBacklog(b, with, "dead", "", testmain.Size(200_000, 1_000_000))
 	with.MustExec(b, "vacuum analyze %s.outbox") // or autovacuum would run during a turn
+	compareBesideEvents(b, without, with)
+}
+
+func compareBesideEvents(b *testing.B, without, with *pgtest.DB) {
 	for name, c := range map[string]scenario{
 		"full-queue":    {receivers: 10, events: 60_000, deadResult: brokers.ErrBackPressure},
 		"receiver-down": {receivers: 1000, events: 30_000, deadResult: brokers.ErrTargetDown, kind: brokers.Target{Concurrency: 16}},
@@ -147,6 +151,10 @@ func BenchmarkCompareDeadTargetRetries(b *testing.B) {
 	insertRetries(b, with, "dead", "", testmain.Size(100_000, 1_000_000))
 	with.MustExec(b, "alter table %s.failed_messages enable trigger all")
 	with.MustExec(b, "vacuum analyze %s.failed_messages, %s.processed_messages")
+	compareBesideRetries(b, without, with)
+}
+
+func compareBesideRetries(b *testing.B, without, with *pgtest.DB) {
 	c := scenario{receivers: 1000, events: 30_000, kind: brokers.Target{Concurrency: 16}, isDead: isNamedDead, deadResult: brokers.ErrTargetDown}
 	compareTurns(b, func() turn { return c.run(b, without, 1000) }, func() turn { return c.run(b, with, 1000) })
 }
