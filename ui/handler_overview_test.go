@@ -23,7 +23,7 @@ from generate_series(1, 1000) i`)
 	message_key, body, message_type, topic, header_keys, header_values, position)
 select 'billing', i, 'failed', 'error ' || mod(i, 7), 'error ' || mod(i, 7), 3, now() - ($1::int - i) * interval '10 ms',
 	int4send(i), convert_to(repeat('x', 200), 'UTF8'), '', '', '{}', '{}', ''
-from generate_series(1, $1::int) i`, testmain.Size(51_000, 1_000_000))
+from generate_series(1, $1::int) i`, testmain.Size(11_000, 1_000_000))
 	s.MustExec(t, "analyze %s.failed_messages")
 	requireFast := func(path string) (page string) {
 		fastest := time.Hour
@@ -41,7 +41,7 @@ from generate_series(1, $1::int) i`, testmain.Size(51_000, 1_000_000))
 
 	page := requireFast("overview")
 	require.Contains(t, page, ">1,000</a>")
-	require.Contains(t, page, "only the newest 50,000")
+	require.Contains(t, page, "only the newest 10,000")
 	requireFast("workers")
 
 	s.MustExec(t, `insert into %s.failed_messages (subscriber_id, message_id, reason, error, attempts, message_key, message_type, topic, header_keys, header_values, position)

@@ -10,8 +10,9 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
-// SampleSize is the number of failed messages that a summary reads if it must be fast.
-const SampleSize = 50_000
+// SampleSize is the number of failed messages that a summary reads if it must be fast. Each may be
+// on a page of its own, and the overview reads three samples.
+const SampleSize = 10_000
 
 // newestSQL selects the newest failed messages of the subscriber $1, or of all, up to $2. Each
 // branch has its own index.

@@ -10,7 +10,9 @@ import (
 // Each query skips through an index to its groups, and shares countBudget rows among them.
 const (
 	countBudget = 100_000
-	limitSQL    = `(select greatest(100, $1::int8 / greatest(1, count(*))) from groups)`
+	// failedBudget is lower, because failed messages are large and scattered, so each can cost a page.
+	failedBudget = 30_000
+	limitSQL     = `(select greatest(100, $1::int8 / greatest(1, count(*))) from groups)`
 )
 
 const setAsideSQL = `with recursive groups as (
@@ -32,7 +34,7 @@ func (r *reader) setAside(ctx context.Context) error {
 	var messages, scheduled int64
 	var next *time.Time
 	var limited bool
-	return r.each(ctx, setAsideSQL, []any{countBudget}, []any{&name, &reason, &messages, &scheduled, &next, &limited}, func() {
+	return r.each(ctx, setAsideSQL, []any{failedBudget}, []any{&name, &reason, &messages, &scheduled, &next, &limited}, func() {
 		count := func(n int64) Count { return Count{N: n, AtLeast: limited && n > 0} }
 		s := &r.subscriber(name).SetAside
 		switch reason {
