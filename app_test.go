@@ -21,7 +21,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/brokers/memory"
+	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/idempotency"
@@ -296,6 +298,16 @@ func TestRunNamesInvalidRegistrations(t *testing.T) {
 			app.Consume(f.consumer("a", memory.New()))
 			app.Consume(f.consumer("a", memory.New()))
 		},
+		`"a" and "b" both read the topic "payments" with the group "a"`: func(app *ackafter.App) {
+			brokers := []string{"127.0.0.1:1"}
+			app.Consume(f.consumer("a", kafka.Group(brokers, "a", "payments")))
+			app.Consume(f.consumer("c", kafka.Group(brokers, "a", "refunds")))
+			app.Consume(f.consumer("b", wrappedSource{kafka.Group(brokers, "a", "orders", "payments")}))
+		},
+		`"a" and "b" both read the queue "payments"`: func(app *ackafter.App) {
+			app.Consume(f.consumer("a", rabbitmq.Queue("amqp://127.0.0.1:1/", "payments")))
+			app.Consume(f.consumer("b", rabbitmq.Queue("amqp://other@127.0.0.1:1", "payments")))
+		},
 		"two publishers have the destination": func(app *ackafter.App) {
 			app.Publish(memory.NewPublisher(memory.New()))
 			app.Publish(memory.NewPublisher(memory.New()))
@@ -313,6 +325,10 @@ func TestRunNamesInvalidRegistrations(t *testing.T) {
 		cancel()
 	}
 }
+
+type wrappedSource struct{ consumer.Source }
+
+func (w wrappedSource) Unwrap() consumer.Source { return w.Source }
 
 func TestRegistrationAfterRunStopsTheApp(t *testing.T) {
 	t.Parallel()

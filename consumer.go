@@ -17,6 +17,7 @@ type Consumer struct {
 	Name string
 
 	// Source delivers the messages. It comes from a broker package or from [App.Webhook].
+	// Each consumer needs its own Kafka group or RabbitMQ queue.
 	Source consumer.Source
 
 	// Handler applies one message in the transaction that deduplicates it; see [consumer.JSON]. For

@@ -28,7 +28,7 @@ type registrations struct {
 
 // validate returns the errors that no single part can detect.
 func (r registrations) validate() error {
-	var errs []error
+	errs := []error{checkSubscriptions(r.consumers)}
 	for i, c := range r.consumers {
 		if c.Name == "" {
 			errs = append(errs, errors.New("ackafter.Consumer.Name: is required: choose a name that will never change, such as \"billing\""))

@@ -39,7 +39,9 @@ func (r *Runner[Tx]) obey(pauses []heartbeat.Pause) {
 func (r *Runner[Tx]) sample() heartbeat.Sample {
 	h := r.Health()
 	outcomes := &r.worker.notifier.outcomes
+	duplicates := outcomes.duplicates.Load() // first, so that it never exceeds Handled
 	s := heartbeat.Sample{
+		Duplicates:    duplicates,
 		State:         string(h.State),
 		Reason:        h.Reason,
 		StateSeconds:  time.Since(h.Since).Seconds(),
@@ -92,10 +94,13 @@ func lagOf(source Source) *heartbeat.Lag {
 
 // outcomeCounts counts settled messages for heartbeats. A message that only waits, behind another
 // or because it was postponed, is neither handled nor failed.
-type outcomeCounts struct{ handled, failed atomic.Int64 }
+type outcomeCounts struct{ handled, duplicates, failed atomic.Int64 }
 
 func (c *outcomeCounts) add(verdict Verdict, reason Reason) {
 	switch {
+	case verdict == Duplicate:
+		c.handled.Add(1)
+		c.duplicates.Add(1)
 	case verdict != SetAside:
 		c.handled.Add(1)
 	case !reason.isWaiting():
@@ -104,12 +109,18 @@ func (c *outcomeCounts) add(verdict Verdict, reason Reason) {
 }
 
 func (c *outcomeCounts) addBatch(ms []*Message, verdicts []Verdict, setAside batchFailures) {
-	handled := len(ms)
+	var handled, duplicates int64
 	for i, m := range ms {
-		if verdicts[i] == SetAside {
-			handled--
+		switch verdicts[i] {
+		case SetAside:
 			c.add(SetAside, setAside.of(m).failure.Reason)
+		case Duplicate:
+			handled++
+			duplicates++
+		default:
+			handled++
 		}
 	}
-	c.handled.Add(int64(handled))
+	c.handled.Add(handled)
+	c.duplicates.Add(duplicates)
 }

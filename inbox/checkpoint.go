@@ -116,8 +116,12 @@ from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality 
 
 func (s checkpointStore) Create(ctx context.Context, p checkpoint.Partition) error {
 	sql := `insert into ` + s.table("checkpoints") + ` (subscriber_id, group_id, topic, topic_id, partition)
-values ($1::text, $2::text, $3::text, $4::text, $5::int4) on conflict do nothing`
-	return s.query(ctx, sql, []any{s.subscriber, p.Group, p.Topic, p.TopicID, p.Number}, func(pgx.Rows) error { return nil })
+values ($1::text, $2::text, $3::text, $4::text, $5::int4) on conflict (subscriber_id, group_id, topic, topic_id, partition) do nothing`
+	err := s.query(ctx, sql, []any{s.subscriber, p.Group, p.Topic, p.TopicID, p.Number}, func(pgx.Rows) error { return nil })
+	if pgerr.Is(err, pgerr.InvalidColumnReference) { // pg_restore adds keys after all rows
+		return fmt.Errorf("the table checkpoints has no primary key: wait for the restore to finish, or repeat one that has failed: %w", err)
+	}
+	return err
 }
 
 func (s checkpointStore) Advance(ctx context.Context, server string, updates []checkpoint.Update) error {

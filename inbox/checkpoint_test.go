@@ -7,6 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/migrations"
@@ -29,4 +30,13 @@ func TestRewindNeedsItsMigration(t *testing.T) {
 	t.Parallel()
 	b := fixtureOn(t, pgtest.WithoutFeatures(t), inbox.Config{})
 	require.ErrorIs(t, b.CheckRewind(b.ctx), migrations.ErrOutdated)
+}
+
+// A row that a worker added meanwhile would make pg_restore fail to create the key.
+func TestCheckpointsWaitUntilARestoreHasAddedTheKey(t *testing.T) {
+	b := newFixture(t, inbox.Config{})
+	b.MustExec(t, "alter table %s.checkpoints drop constraint checkpoints_pkey")
+	err := b.Checkpoints(subscriber).Create(b.ctx, checkpoint.Partition{Group: "billing", Topic: "payments"})
+	require.ErrorContains(t, err, "wait for the restore to finish")
+	require.Zero(t, b.Int(t, "select count(*) from %s.checkpoints"))
 }

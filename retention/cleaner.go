@@ -164,7 +164,7 @@ func wrapError(err error) error {
 	case err == nil:
 		return nil
 	case pgerr.Is(err, pgerr.InsufficientPrivilege):
-		return fmt.Errorf("retention: %w: grant the role the privileges listed in docs/retention.md", err)
+		return fmt.Errorf("retention: %w: grant the role the privileges in docs/retention.md, which `ackafter grants ROLE --uses retention` prints", err)
 	}
 	return fmt.Errorf("retention: %w", pgtx.WithRemedy(err, "", nil))
 }

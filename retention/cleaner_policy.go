@@ -65,7 +65,7 @@ func (c *Cleaner) syncPolicy(ctx context.Context, changes policy, record bool) (
 			from := cmp.Or(previous[kind], previous[processed])
 			to := changes[kind].Truncate(time.Microsecond)
 			if to < min(from, Forever) {
-				c.cfg.Logger.WarnContext(ctx, "the retention period is shorter than the recorded one", "kind", kind, "keep", to, "recorded", from)
+				c.cfg.Logger.WarnContext(ctx, "the retention period is shorter than the recorded one, and replaces it", "kind", kind, "keep", to, "recorded", from)
 			}
 			if !record {
 				continue

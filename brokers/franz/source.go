@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -122,6 +123,15 @@ func (*Source) EncodeRaw(m *consumer.Message) (json.RawMessage, error) {
 // DecodeRaw implements [consumer.RawCodec]. It returns a *kafka.Record.
 func (*Source) DecodeRaw(m *consumer.Message, data json.RawMessage) (any, error) {
 	return new(kafka.Source).DecodeRaw(m, data)
+}
+
+// Subscriptions describes each topic or pattern with its group. Sources with a common element divide its messages among
+// themselves, so an app rejects two consumers that have one.
+func (s *Source) Subscriptions() []string {
+	if s.settings == nil {
+		return nil
+	}
+	return sourcelink.KafkaSubscriptions(s.settings.seeds, s.settings.group, slices.Concat(s.settings.topics, s.settings.patterns))
 }
 
 // Traits implements [consumer.TraitsReporter].

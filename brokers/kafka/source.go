@@ -177,6 +177,12 @@ func (s *Source) checkPlan(p consumer.Plan) {
 	}
 }
 
+// Subscriptions describes each topic with its group. Sources with a common element divide its messages among
+// themselves, so an app rejects two consumers that have one.
+func (s *Source) Subscriptions() []string {
+	return sourcelink.KafkaSubscriptions(s.config.Brokers, s.config.Group, s.config.Topics)
+}
+
 // Traits implements [consumer.TraitsReporter]. The runner's MessageID and Hash functions see no
 // Message.Type, and must read [HeaderType] if they need it.
 func (*Source) Traits() consumer.Traits { return consumer.Traits{TypeFromHeader: true, Rewinds: true} }

@@ -25,7 +25,7 @@ func commands() []command {
 		{"grants", "ROLE", "print the GRANT statements that a role needs", grants},
 		{"status", "", "show whether anything is wrong: workers, lag, failures and backlogs", showStatus},
 		{"pause", "[SUBSCRIBER]", "pause a subscriber, one of its topics or a destination in all processes", pause},
-		{"resume", "[SUBSCRIBER]", "end a pause", resume},
+		{"resume", "[SUBSCRIBER]", "end a pause; without --topic, also those of single topics", resume},
 		{"retire", "[SUBSCRIBER]", "stop reporting that a subscriber has no workers", retire},
 		{"trace", "QUERY", "show an operation by its ID, an idempotency key, a message ID or a key", trace},
 		{"message show", "ID", "show the state and history of any message", showMessage},

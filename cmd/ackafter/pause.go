@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -70,7 +71,27 @@ func pause(ctx context.Context, inv *invocation) error {
 	if err := c.apply(ctx, func() error { return c.workers.Pause(ctx, c.target, c.reason) }, "reason"); err != nil {
 		return err
 	}
-	return c.confirm(ctx, "paused")
+	if err := c.confirm(ctx, "paused"); err != nil {
+		return err
+	}
+	return c.checkTopicIsRead(ctx)
+}
+
+// checkTopicIsRead reports a topic that is probably misspelled. The pause stays, because a worker may
+// read that topic later.
+func (c *control) checkTopicIsRead(ctx context.Context) error {
+	if c.target.Topic == "" {
+		return nil
+	}
+	s, err := service.ReadWorkers(ctx, c.pool, c.schema)
+	if err != nil {
+		return err
+	}
+	topics := s.Find(c.target.Subscriber).KafkaTopics()
+	if len(topics) == 0 || slices.Contains(topics, c.target.Topic) {
+		return nil
+	}
+	return findingsError(fmt.Sprintf("the pause is stored, but no worker reads the topic %q: they read %q", c.target.Topic, topics))
 }
 
 func resume(ctx context.Context, inv *invocation) error {

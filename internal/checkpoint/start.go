@@ -10,7 +10,11 @@ import (
 // ErrExpired reports that Kafka has deleted messages whose effects the database has lost.
 var ErrExpired = errors.New("the database has lost messages that Kafka has already deleted")
 
-var errUnconfirmed = errors.New("check the external calls of these messages, which will be repeated, and then run `ackafter rewinds confirm`")
+// ConfirmCommand is part of the reason of a worker whose rewind waits for confirmation.
+const ConfirmCommand = "ackafter rewinds confirm"
+
+var errUnconfirmed = errors.New("check the external calls of these messages, which will be repeated, and then run `" +
+	ConfirmCommand + " --subscriber NAME --yes`")
 
 // Assignment is a partition that the group has given to this worker.
 type Assignment struct {
@@ -50,8 +54,7 @@ func (k *Keeper) tryStart(ctx context.Context, a Assignment) (*Tracker, error) {
 		return nil, err
 	}
 	t := &Tracker{keeper: k, partition: a.Partition, start: a.Committed, last: a.Committed, stored: record}
-	m, marked := parseMark(a.Mark)
-	marked = marked && m.offset == a.Committed && m.owner == ownerOf(k.guard.Subscriber, a.Partition)
+	m, marked := k.ownMark(ctx, a)
 	switch {
 	case a.Committed < 0:
 		t.unread = true
@@ -73,20 +76,36 @@ func (k *Keeper) tryStart(ctx context.Context, a Assignment) (*Tracker, error) {
 	return t, nil
 }
 
-// open returns the record of p, which it creates if necessary.
+// open returns the record of p, which it creates if necessary. Create also fails until a restore that
+// is in progress has finished, so nothing is decided from a table that is half loaded.
 func (k *Keeper) open(ctx context.Context, p Partition) (record Record, err error) {
 	err = k.useStore(ctx, func(ctx context.Context) error {
-		records, err := k.load(ctx, p)
-		if err == nil && len(records) == 0 {
-			if err := k.guard.Store.Create(ctx, p); err != nil {
-				return err
-			}
-			records, err = k.load(ctx, p)
+		if _, err := k.load(ctx); err != nil { // verifies the server
+			return err
 		}
+		if err := k.guard.Store.Create(ctx, p); err != nil {
+			return err
+		}
+		records, err := k.load(ctx, p)
 		record = records[p]
 		return err
 	})
 	return record, err
+}
+
+// ownMark returns the mark of the committed offset, if this subscriber has committed it.
+func (k *Keeper) ownMark(ctx context.Context, a Assignment) (m mark, ok bool) {
+	m, ok = parseMark(a.Mark)
+	if !ok || m.offset != a.Committed {
+		return m, false
+	}
+	if m.owner != ownerOf(k.guard.Subscriber, a.Partition) {
+		k.guard.Logger.WarnContext(ctx, "another subscriber committed this group's offset, unless it was copied from another group: "+
+			"subscribers that share a group each miss the messages that the other gets, so give each its own",
+			"ackafter.stream", a.Partition.String(), "messaging.consumer.group.name", a.Partition.Group)
+		return m, false
+	}
+	return m, true
 }
 
 // rewind returns the offset from which a database that is behind the committed offset of the series

@@ -27,7 +27,7 @@ type Store interface {
 	Check(ctx context.Context) error
 	// Load returns the server, which must be writable, and the records that exist for partitions.
 	Load(ctx context.Context, partitions []Partition) (server string, records map[Partition]Record, err error)
-	// Create adds a record without a series, unless p has a record.
+	// Create adds a record without a series, unless p has a record. It fails while the store is being restored.
 	Create(ctx context.Context, p Partition) error
 	// Advance applies updates and clears their rewinds. It returns ErrChanged if a record does not
 	// meet the conditions of its update; the others may be applied.

@@ -24,19 +24,20 @@ type history struct {
 type point struct {
 	at              time.Time
 	handled, failed int64
+	succeeded       int64 // handled, without duplicates, which say nothing about the handler
 	lag             *Lag
 	streams         int
 }
 
 // add records s, and returns its report.
 func (h *history) add(now time.Time, s Sample) Report {
-	latest := point{at: now, handled: s.Handled, failed: s.Failed, lag: s.Lag, streams: s.StreamCount}
+	latest := point{at: now, handled: s.Handled, failed: s.Failed, succeeded: s.Handled - s.Duplicates, lag: s.Lag, streams: s.StreamCount}
 	previous := latest
 	if len(h.points) > 0 {
 		previous = h.points[len(h.points)-1]
 	}
 	h.accumulate(previous, latest)
-	h.trackHung(s, latest.handled > previous.handled)
+	h.trackHung(s, latest.succeeded > previous.succeeded)
 	h.points = slices.DeleteFunc(h.points, func(p point) bool { return now.Sub(p.at) > maxHistory })
 	h.points = append(h.points, latest)
 
@@ -46,7 +47,7 @@ func (h *history) add(now time.Time, s Sample) Report {
 		r.Rate = float64(s.Handled-h.points[i].handled) / elapsed.Seconds()
 	}
 	for ; i >= 0 && r.RecentHandled+r.RecentFailed < minOutcomes; i-- {
-		r.RecentHandled = s.Handled - h.points[i].handled
+		r.RecentHandled = latest.succeeded - h.points[i].succeeded
 		r.RecentFailed = s.Failed - h.points[i].failed
 	}
 	return r

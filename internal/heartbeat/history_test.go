@@ -42,3 +42,15 @@ func TestOnlyASustainedChangeOfTheLagIsATrend(t *testing.T) {
 	require.Zero(t, growth(0, 100, 200, 300), "too short")
 	require.Zero(t, growth(0, 0, 0, 0, 0, 0, 9000, 8000, 7000), "a burst")
 }
+
+// Once a bad deployment has blocked every key, only duplicates are still settled.
+func TestDuplicatesDoNotHideFailures(t *testing.T) {
+	t.Parallel()
+	samples := []Sample{{}}
+	for duplicates := range int64(60) {
+		samples = append(samples, Sample{Failed: 20, Handled: duplicates, Duplicates: duplicates})
+	}
+	report := replay(samples...)
+	require.EqualValues(t, 20, report.RecentFailed)
+	require.Zero(t, report.RecentHandled)
+}

@@ -70,6 +70,8 @@ type Sample struct {
 	// because of its own error.
 	Handled int64 `json:"handled"`
 	Failed  int64 `json:"failed"`
+	// Duplicates is the part of Handled for which no handler ran.
+	Duplicates int64 `json:"duplicates,omitempty"`
 	// Retrying is the number of messages that wait in memory for another attempt.
 	Retrying int `json:"retrying,omitempty"`
 	// Unstored is the number of messages that can be neither processed nor set aside.
@@ -113,7 +115,7 @@ type Report struct {
 	Sample
 	// Rate is the number of messages handled per second, over the last rateWindow.
 	Rate float64 `json:"rate"`
-	// RecentHandled and RecentFailed count the latest outcomes, for a failure ratio.
+	// RecentHandled and RecentFailed count the latest outcomes of the handler, for a failure ratio.
 	RecentHandled int64 `json:"recent_handled"`
 	RecentFailed  int64 `json:"recent_failed"`
 	// LagGrowth is the change of the lag per second. It is zero unless the lag has moved in one

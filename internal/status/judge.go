@@ -302,6 +302,9 @@ func isBlocked(w Worker) bool {
 }
 
 func (j *subscriberJudge) blockedWorkers() {
+	if j.waitingRewind() {
+		return
+	}
 	if blocked := slices.DeleteFunc(j.alive(), func(w Worker) bool { return !isBlocked(w) }); len(blocked) > 0 {
 		level := Warning
 		if len(blocked) == j.Running {

@@ -29,6 +29,7 @@ const (
 	UndefinedFunction        = "42883"
 	UndefinedTable           = "42P01"
 	DuplicateTable           = "42P07"
+	InvalidColumnReference   = "42P10" // such as ON CONFLICT without a matching unique index
 	DiskFull                 = "53100"
 	TooManyConnections       = "53300"
 	ConfigurationLimit       = "53400" // such as temp_file_limit

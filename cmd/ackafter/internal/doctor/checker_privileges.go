@@ -28,7 +28,7 @@ var features = map[string]migrations.Feature{
 
 // Components returns the valid values of Deployment.Uses. "outbox" and "webhooks" each cover several.
 func Components() []string {
-	names := []string{"outbox", "webhooks"}
+	names := []string{"app", "outbox", "webhooks"}
 	for _, c := range pgtx.Components() {
 		names = append(names, c.Name)
 	}
@@ -36,10 +36,16 @@ func Components() []string {
 	return names
 }
 
+// appComponents are those of an ackafter.App with consumers and a publisher.
+var appComponents = []string{"inbox", "duplicates", "outbox-writer", "outbox-dispatcher", "retention"}
+
 // runs reports whether Uses names the component, or one that includes it.
 func (d Deployment) runs(name string) bool {
 	if len(d.Uses) == 0 {
 		return name == "inbox"
+	}
+	if slices.Contains(d.Uses, "app") && slices.Contains(appComponents, name) {
+		return true
 	}
 	whole, _, _ := strings.Cut(name, "-")
 	if slices.Contains(d.Uses, name) || slices.Contains(d.Uses, whole) {

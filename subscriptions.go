@@ -1,0 +1,54 @@
+package ackafter
+
+import (
+	"fmt"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/validate"
+)
+
+// subscriptionLister is a source that can say what it reads.
+type subscriptionLister interface {
+	Subscriptions() []string
+}
+
+// sourceWrapper is described at consumer.Source.
+type sourceWrapper interface {
+	Unwrap() consumer.Source
+}
+
+// checkSubscriptions returns an error if two consumers compete for the same messages. Each would get
+// only some of them, and the broker would consider the rest delivered.
+func checkSubscriptions(consumers []Consumer) error {
+	readers := map[string]string{} // consumer names, by subscription
+	for _, c := range consumers {
+		for _, subscription := range subscriptionsOf(c.Source) {
+			if other, taken := readers[subscription]; taken && other != c.Name {
+				return fmt.Errorf("ackafter: the consumers %q and %q both read the %s, so each would miss the messages that the other gets: "+
+					"give each its own group or queue", other, c.Name, subscription)
+			}
+			readers[subscription] = c.Name
+		}
+	}
+	return nil
+}
+
+// maxWrappers ends the search if a wrapper's Unwrap leads back to it.
+const maxWrappers = 100
+
+func subscriptionsOf(source consumer.Source) []string {
+	for range maxWrappers {
+		if validate.IsNil(source) {
+			break
+		}
+		if lister, ok := source.(subscriptionLister); ok {
+			return lister.Subscriptions()
+		}
+		wrapper, ok := source.(sourceWrapper)
+		if !ok {
+			break
+		}
+		source = wrapper.Unwrap()
+	}
+	return nil
+}
