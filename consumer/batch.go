@@ -38,6 +38,7 @@ type task struct {
 	trackCrashes      bool // attempts need a crash marker
 	marked            bool // the crash marker is stored
 	crashes           int  // markers that other runners did not clear
+	crashesCleared    bool // those markers are only remembered here; see crashMarkers.suspend
 	readyForExclusive bool // no other runner is processing it, so those markers are real crashes
 }
 

@@ -347,7 +347,7 @@ func (c Config[Tx]) validate() error {
 	}
 	v.NotNegative("Horizon", int64(c.Horizon))
 	if _, ok := c.Inbox.(HorizonInbox[Tx]); c.ExactHorizon && (!ok || c.Horizon == 0) {
-		v.Add("ExactHorizon", "requires a Horizon, and an inbox that is a HorizonInbox")
+		v.Add("ExactHorizon", "requires a Horizon, and an inbox that is a HorizonInbox: a wrapper must embed *inbox.Inbox")
 	}
 	v.NotNegative("CrashLimit", int64(c.CrashLimit))
 	v.NotNegative("RetryPoll", int64(c.RetryPoll))
@@ -359,7 +359,7 @@ func (c Config[Tx]) validate() error {
 // validateOrder checks KeepOrder, and DeadLetter, which excludes it.
 func (c Config[Tx]) validateOrder(v *validate.Errors) {
 	if _, ok := c.Inbox.(OrderInbox[Tx]); c.KeepOrder && !ok && !validate.IsNil(c.Inbox) {
-		v.Add("KeepOrder", "needs an inbox that is an OrderInbox, and is given a %T", c.Inbox)
+		v.Add("KeepOrder", "needs an inbox that is an OrderInbox, and is given a %T: a wrapper must embed *inbox.Inbox", c.Inbox)
 	}
 	if c.DeadLetter != nil {
 		if validate.IsNil(c.DeadLetter) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -339,4 +341,73 @@ func TestPipelinedClaimDoesNotBlockExclusiveAttempt(t *testing.T) {
 		f.finish()
 		require.ElementsMatch(t, []string{"first", "second", "third", "twin", "suspect"}, f.inbox.committed())
 	})
+}
+
+// crashCountingInbox is a CrashInbox that keeps the names of the runners that have marked each message.
+type crashCountingInbox struct {
+	sessionInbox
+
+	mu      sync.Mutex
+	markers map[string][]string
+}
+
+func (in *crashCountingInbox) BeginAttempts(_ context.Context, _ string, ids []string, runner string, alone bool) (crashes []int, err error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, id := range ids {
+		others := slices.DeleteFunc(in.markers[id], func(name string) bool { return name == runner })
+		crashes = append(crashes, len(others))
+		if len(others) == 0 || alone {
+			others = append(others, runner)
+		}
+		in.markers[id] = others
+	}
+	return crashes, nil
+}
+
+func (in *crashCountingInbox) EndAttempts(_ context.Context, _ string, ids []string) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, id := range ids {
+		delete(in.markers, id)
+	}
+	return nil
+}
+
+// crashesIfKilled returns the crashes that a message would have if the process died now.
+func (in *crashCountingInbox) crashesIfKilled(id string) int {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return len(in.markers[id])
+}
+
+// Otherwise a poison message would get every message that waits beside it set aside as a crash.
+func TestCrashCountsOnlyWhileTheHandlerRuns(t *testing.T) {
+	for _, earlier := range [][]string{nil, {"first", "second"}} {
+		t.Run(fmt.Sprint(len(earlier), " earlier crashes"), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				f := newFixture(t)
+				in := &crashCountingInbox{sessionInbox: sessionInbox{f.inbox}, markers: map[string][]string{"suspect": slices.Clone(earlier)}}
+				f.cfg.Inbox = in
+				f.cfg.Source = wrappedSource{Source: f.broker, alter: func(s consumer.Stream) consumer.Stream { return suspectStream{s} }}
+				f.cfg.Retry = consumer.Backoff{Min: time.Minute, Max: time.Minute}
+				var inHandler list[int]
+				f.cfg.Handler = handler(func(ctx context.Context, tx *Tx, m *message) error {
+					inHandler.add(in.crashesIfKilled(m.ID))
+					if m.Attempt == 1 {
+						return errors.New("not yet")
+					}
+					return effect(ctx, tx, m)
+				})
+				f.broker.Publish(msg("suspect"))
+				f.start()
+				advance(time.Second)
+				require.Len(t, inHandler.all(), 1)
+				require.Zero(t, in.crashesIfKilled("suspect"), "while it waits")
+				f.finish()
+				require.Equal(t, []int{len(earlier) + 1, len(earlier) + 1}, inHandler.all(), "a second attempt may be the one that crashes")
+				require.Zero(t, in.crashesIfKilled("suspect"))
+			})
+		})
+	}
 }

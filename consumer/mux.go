@@ -75,7 +75,7 @@ func (x Mux[Tx]) skips(ctx context.Context, typ string) bool {
 	case strings.Contains(typ, "\uFFFD"):
 		return false // failed_messages stores invalid text as U+FFFD, which could hide a known type
 	case typ == "" && x.Type == nil:
-		return !typeIsOptional(ctx) // the startup check cannot see a Mux that is wrapped
+		return maySkipUntyped(ctx) // the startup check cannot see a Mux that is wrapped
 	}
 	return true
 }

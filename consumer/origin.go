@@ -2,6 +2,7 @@ package consumer
 
 import (
 	"context"
+	"sync"
 
 	"github.com/ackafter/ackafter/internal/operation/origin"
 )
@@ -18,14 +19,32 @@ type messageContext struct {
 type handlerScope struct {
 	subscriber string
 	source     *sourceView
+	// warnUntyped logs once that a Mux has skipped a message without a type.
+	warnUntyped func()
+}
+
+func newHandlerScope(subscriber string, source *sourceView, log messageLog) *handlerScope {
+	warnUntyped := sync.OnceFunc(func() {
+		log.Warn("a Mux with SkipUnknown has skipped a message that has no type, which is now recorded as processed: " +
+			"have the producer set a type, or set Mux.Type or a handler for the empty type")
+	})
+	return &handlerScope{subscriber: subscriber, source: source, warnUntyped: warnUntyped}
 }
 
 type scopeKey struct{}
 
-// typeIsOptional reports whether ctx belongs to a message whose producer may not have set a type.
-func typeIsOptional(ctx context.Context) bool {
+// maySkipUntyped reports whether the message of ctx may be skipped for having no type. It may not if
+// the producers of its source often set none. Otherwise the first such message causes a warning.
+func maySkipUntyped(ctx context.Context) bool {
 	scope, ok := ctx.Value(scopeKey{}).(*handlerScope)
-	return ok && scope.source.typeOptional()
+	if !ok {
+		return true
+	}
+	if scope.source.typeOptional() {
+		return false
+	}
+	scope.warnUntyped()
+	return true
 }
 
 func (c *messageContext) Value(key any) any {

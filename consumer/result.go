@@ -129,3 +129,12 @@ func (inv *invocation) result(ctx context.Context, err error) result {
 	}
 	return result{kind: resultFailed, err: err, permanent: IsPermanent(err)}
 }
+
+// leavesMessagesWaiting reports whether the messages stay in memory while others are handled.
+func (r result) leavesMessagesWaiting() bool {
+	switch r.kind {
+	case resultSettled, resultOutage, resultCanceled, resultFatal:
+		return false
+	}
+	return r.reason != ReasonCrash
+}

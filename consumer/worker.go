@@ -135,8 +135,11 @@ func (w *worker[Tx]) processBatch(ctx context.Context, b *batch) (setAside batch
 	b.began = time.Now()
 	b.snapshot = w.transient.tracker.Snapshot()
 	res := w.attempt(ctx, b)
-	if b.tasks[0].marked {
+	if slices.ContainsFunc(b.tasks, func(t *task) bool { return t.marked }) {
 		w.session.Close(ctx) // clearing the markers needs a connection, and the pool may have only one
+		if res.leavesMessagesWaiting() {
+			w.stream.markers.suspend(ctx, b.tasks)
+		}
 	}
 	if res.kind == resultOutage { // requeue these before b, or b could starve them
 		w.stream.requeue(ctx, next.tasks)

@@ -100,6 +100,47 @@ func TestSingleActiveConsumerIsFollowedOnlyWhenItHasFinished(t *testing.T) {
 	}
 }
 
+// An app takes its keys from headers, and the source may be behind a wrapper.
+func TestDeploymentKeepsTheOrderOfKeysThatTheRunnerSets(t *testing.T) {
+	t.Parallel()
+	c := newClient(t, brokerURL(t), amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, "x-single-active-consumer": true})
+	c.send("first", "second", "third", "fourth", "fifth")
+	config := rabbitmq.Config{URL: brokerURL(t), Queue: c.queue, Prefetch: 3}
+	begun := make(chan struct{})
+	finish := make(chan struct{})
+	runner, err := consumer.New(consumer.Config[struct{}]{
+		Subscriber: "billing",
+		Source:     opaqueSource{newSource(t, config)},
+		Inbox:      &waitingRunner{},
+		MessageID:  func(m *consumer.Message) (string, error) { return string(m.Body), nil },
+		Key:        func(*consumer.Message) []byte { return []byte("one") },
+		Handler: consumer.HandlerFunc[struct{}](func(context.Context, struct{}, *consumer.Message) error {
+			close(begun)
+			<-finish
+			return nil
+		}),
+	})
+	require.NoError(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	ended := make(chan error, 1)
+	go func() { ended <- runner.Run(ctx) }()
+	<-begun
+	follower := start(t, newSource(t, config))
+	eventually(t, "the follower is connected", func() bool { return follower.source.Health() == nil })
+	stop()
+	select {
+	case d := <-follower.got:
+		t.Errorf("%q was delivered while the first message is not finished", d.Body)
+	case <-quiet(t, c):
+	}
+	close(finish)
+	require.NoError(t, <-ended)
+	if !t.Failed() {
+		follower.want("second", "third", "fourth", "fifth")
+	}
+}
+
 // quiet returns a channel that is closed after enough round trips for pending deliveries to arrive.
 func quiet(t *testing.T, c *client) <-chan struct{} {
 	done := make(chan struct{})

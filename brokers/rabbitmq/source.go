@@ -191,6 +191,7 @@ func (s *Source) runStream(ctx context.Context, l *connection, c Config, limit t
 	st := newStream(c, l.ch)
 	st.workers = max(1, int(s.workers.Load()))
 	st.monitor = deliveryLimitMonitor{log: s.tracker.log, limit: deliveryLimit(l.declared, l.version())}
+	st.ordered = c.Key != nil || sourcelink.RunnerSetsKeys(ctx)
 	st.stopping = ctx.Done()
 	received := make(chan struct{})
 	go func() {
@@ -218,7 +219,7 @@ func (s *Source) runStream(ctx context.Context, l *connection, c Config, limit t
 		end.lost = l.closeReason()
 		// Nothing can be acknowledged on a closed channel. So where there is no order to keep,
 		// the next stream need not wait for the handlers of this one.
-		overlap = l.ch.IsClosed() && c.Key == nil && st.workers > 1 && !errors.Is(end.lost, errUnreadable)
+		overlap = l.ch.IsClosed() && !st.ordered && st.workers > 1 && !errors.Is(end.lost, errUnreadable)
 		if w := sourcelink.WaitReporterOf(ctx)(); s.mustStayUnsubscribed(w, st, l.declared) {
 			s.tracker.recordWait(unsubscribedError(w))
 			l.close(s.config.CloseTimeout)
@@ -253,7 +254,7 @@ func (s *Source) runStream(ctx context.Context, l *connection, c Config, limit t
 // soon as this one is canceled, and would get later messages first. Closing the channel returns
 // all messages at once instead, after those in progress are finished.
 func (s *Source) returnUnread(l *connection, st *stream, received <-chan struct{}) time.Duration {
-	if s.config.Key != nil {
+	if st.ordered {
 		return 0
 	}
 	began := time.Now()

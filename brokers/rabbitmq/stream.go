@@ -24,6 +24,7 @@ type stream struct {
 	workers  int // the runner's Workers
 	ch       *amqp.Channel
 	key      func(*amqp.Delivery) []byte
+	ordered  bool // messages can have keys, from the source or from the runner
 	monitor  deliveryLimitMonitor
 	notEmpty chan struct{}   // wakes Next
 	ended    chan struct{}   // closed when Next must return io.EOF

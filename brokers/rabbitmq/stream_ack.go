@@ -59,7 +59,7 @@ func (s *stream) Ack(ctx context.Context, ms ...*consumer.Message) error {
 // and they would use up two deliveries.
 func (s *stream) Release(ctx context.Context, ms ...*consumer.Message) error {
 	if syncutil.Closed(s.stopping) {
-		if s.key != nil { // the consumer is never canceled
+		if s.ordered { // the consumer is never canceled
 			return errEnded
 		}
 		select {

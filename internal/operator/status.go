@@ -97,7 +97,7 @@ from %s.steps where finished_at is null
 // Orphans reports the steps of requests that have not committed. No broker redelivers those.
 func Orphans(ctx context.Context, pool *pgxpool.Pool, schema string) (Report, error) {
 	r := Report{
-		Title: "Completed calls whose request has not committed", None: "Every completed call of a request is committed.",
+		Title: "Completed calls whose request has not committed", None: "No completed call is left without its request. `ackafter steps` lists the unfinished ones, including refunds.",
 		Advice: "The provider has acted, but the request was rolled back or is still running. A retry with the same idempotency key " +
 			"reuses the result. If the client has given up, run `ackafter steps orphans --undo` or call Store.UndoOrphans. " +
 			"Both skip a call whose users are not known: check in your own tables whether another request has committed it.",

@@ -353,9 +353,15 @@ func (j *subscriberJudge) pauses() {
 }
 
 func (j *subscriberJudge) backlog() {
-	const advice = "Add workers, or find what slows the handler down."
 	if len(j.Pauses) > 0 {
 		return
+	}
+	advice := "Add workers, or find what slows the handler down."
+	switch {
+	case j.SetAside.Blocked.N > 0:
+		advice = "Messages are blocked behind failed ones: `ackafter failures` groups those by error."
+	case j.Rate == 0:
+		advice = "The workers handle nothing. Their logs name the cause."
 	}
 	if j.Lag != nil && j.LagGrowth > 0 && *j.Lag >= minLag && float64(*j.Lag) >= j.Rate*minLagTime.Seconds() {
 		text := fmt.Sprintf("the backlog is growing by %s: %s messages wait, and the workers handle %s", Rate(j.LagGrowth), Number(*j.Lag), Rate(j.Rate))
