@@ -116,25 +116,10 @@ func (s *scheduler) poll(ctx context.Context) {
 
 // findWork polls once, and tells the shards and the other goroutines what is waiting for them.
 func (s *scheduler) findWork(ctx context.Context) error {
-	before := s.watermark
-	featuresBefore := s.store.features()
 	request := s.nextRequest()
-	work, err := s.store.poll(ctx, &s.watermark, request)
-	replaced := s.watermark.epoch != before.epoch || s.watermark.lastAllocated < before.lastAllocated
-	if replaced {
-		for _, m := range s.monitors {
-			m.Invalidate()
-		}
-	}
+	work, err := s.query(ctx, request)
 	if err != nil {
 		return err
-	}
-	if replaced || s.watermark.stableSeq < before.stableSeq || s.store.features() != featuresBefore {
-		s.resetReaders()
-	}
-	s.mustVerify = work.suspicious
-	if request.mode != quickPoll {
-		s.lastFullPoll = time.Now()
 	}
 	s.warnAboutFeatures()
 	if work.retriesDue || work.anyBehind {
@@ -155,6 +140,30 @@ func (s *scheduler) findWork(ctx context.Context) error {
 		s.health.record(enqueuing, nil)
 	}
 	return nil
+}
+
+// query runs a poll, and discards what the scheduler has cached if the server or its tables have changed.
+func (s *scheduler) query(ctx context.Context, request pollRequest) (pendingWork, error) {
+	before := s.watermark
+	featuresBefore := s.store.features()
+	work, err := s.store.poll(ctx, &s.watermark, request)
+	replaced := s.watermark.epoch != before.epoch || s.watermark.lastAllocated < before.lastAllocated
+	if replaced {
+		for _, m := range s.monitors {
+			m.Invalidate()
+		}
+	}
+	if err != nil {
+		return pendingWork{}, err
+	}
+	if replaced || s.watermark.stableSeq < before.stableSeq || s.store.features() != featuresBefore {
+		s.resetReaders()
+	}
+	s.mustVerify = work.suspicious
+	if request.mode != quickPoll {
+		s.lastFullPoll = time.Now()
+	}
+	return work, nil
 }
 
 // nextRequest chooses the cheapest poll that suffices.
