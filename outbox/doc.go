@@ -17,7 +17,7 @@
 // A batch calls the publisher once per target (see brokers.Targeter). Events for a paused or busy
 // target stay in their table and cost no write. The dispatcher remembers the first few of each topic.
 // It skips the rest of that topic in SQL, through an index, and reads them only as fast as the target
-// takes them. A restarted dispatcher therefore needs one batch per shard to pass any backlog.
+// takes them. A restarted dispatcher therefore needs two small batches per shard to pass any backlog.
 //
 // A slow call is detached: the batch leases its lanes and commits, and the results are stored when they arrive.
 // Leases only avoid duplicates. Order holds without them, because every dispatcher publishes a lane

@@ -101,6 +101,9 @@ func (p *retryPoller) dispatch(ctx context.Context) (progress bool, err error) {
 	if p.relay.health.operator.paused() {
 		return false, nil
 	}
+	if !p.relay.store.knowsFeatures() {
+		return false, nil // the batch would postpone retries that can wait for free
+	}
 	backlog := p.queue.backlog
 	waitingBefore := len(backlog.waiting)
 	entries, err := p.relay.dispatchBatch(ctx, p.queue)

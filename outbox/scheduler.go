@@ -47,8 +47,9 @@ type shardState struct {
 	reader  *shardReader // belongs to the batch while running
 	running bool
 
-	hasNew    bool // the shard may have rows that no batch has read
-	checkHeld bool // the targets of its held events may have capacity
+	oldest    int64 // its lowest sequence value at the last poll
+	hasNew    bool  // the shard may have rows that no batch has read
+	checkHeld bool  // the targets of its held events may have capacity
 	lastBatch time.Time
 }
 
@@ -244,6 +245,7 @@ func (s *scheduler) markReady(work pendingWork) (foundNew bool) {
 	}
 	for i, oldest := range work.oldest {
 		shard := &s.shards[i]
+		shard.oldest = oldest
 		shard.checkHeld = oldest != emptyShard
 		switch {
 		case oldest == emptyShard:
@@ -297,7 +299,11 @@ func (s *scheduler) startBatch(ctx context.Context, i int) {
 	reader := shard.reader
 	reader.held.requeue(func(lane int64) bool { return reader.leased[lane] || s.relay.detached.has(lane) })
 	from := s.watermark.cursor(i)
-	plan, worthwhile := reader.plan(s.relay.targets, from, s.cfg.BatchSize, shard.hasNew)
+	size := s.cfg.BatchSize
+	if shard.lastBatch.IsZero() && from.isFarAhead(shard.oldest, size) {
+		size = min(size, sampleSize) // the backlog at a start may belong to a dead target
+	}
+	plan, worthwhile := reader.plan(s.relay.targets, from, size, shard.hasNew)
 	shard.checkHeld = false
 	if !worthwhile {
 		return

@@ -9,6 +9,10 @@ import (
 const (
 	// skipAfter is how many events of one topic a shard holds before its main scan skips that topic.
 	skipAfter = 32
+	// sampleSize is how many rows a scan reads if its main purpose is to learn what lies ahead.
+	sampleSize = 2 * skipAfter
+	// sparseGap is the distance between two sequence values of a shard from which an index finds rows faster.
+	sparseGap = 16 * shards
 	// maxCountedTopics limits the memory for that count. Forgetting a count only delays the skip.
 	maxCountedTopics = 1 << 14
 
@@ -42,6 +46,8 @@ type shardReader struct {
 	lastSeen int64 // the highest sequence value that the main scan has passed
 	// sparse means that few rows after main may belong to the main scan, so that an index finds them faster.
 	sparse bool
+	// sampled means that the last main scan has used that index, and has confirmed that it is needed.
+	sampled bool
 
 	skipped    map[string]*skippedTopic
 	heldCounts map[string]int // by topic: the events that the main scan has added to held
@@ -107,9 +113,11 @@ func (r *shardReader) plan(t *targets, from cursor, batchSize int, hasNew bool) 
 	canRead := room > 0 && r.held.laneCount() < maxHeldLanes
 	if canRead {
 		p.main = &scan{kind: inOrder, from: r.main, topics: slices.Collect(maps.Keys(r.skipped)), limit: room}
-		farBehind := from.lastAllocated-r.main.floor > 2*shards*int64(batchSize)
-		if r.sparse && farBehind && len(r.skipped) > 0 {
+		if r.sparse && from.isFarAhead(r.main.floor, batchSize) && len(r.skipped) > 0 {
 			p.main.kind = byTopics
+			if !r.sampled { // the rows may be dense from here, and then a scan in order is cheaper
+				p.main.limit = min(room, sampleSize)
+			}
 		}
 	}
 	return p, (hasNew && canRead) || p.topic != nil || len(p.selected.seqs) > 0
@@ -164,8 +172,11 @@ func (r *shardReader) finishMain(s *scan, from cursor) {
 	if s.complete && len(r.skipped) > 0 {
 		r.lastSeen = max(r.lastSeen, from.lastAllocated)
 	}
+	scattered := s.meanGap() >= sparseGap
 	// While an open writer keeps the floor low, a scan in order would pass the skipped rows each time.
-	r.sparse = s.complete || (s.kind == byTopics && r.main.floor <= r.lastSeen)
+	floorLags := r.main.floor <= r.lastSeen
+	r.sampled = s.kind == byTopics && (scattered || floorLags)
+	r.sparse = s.complete || r.sampled
 }
 
 func (r *shardReader) finishTopic(s *scan, from cursor) {
@@ -238,6 +249,15 @@ func (r *shardReader) skip(topic, target string) {
 		lastScan: time.Now(),
 	}
 	delete(r.heldCounts, topic)
+}
+
+// meanGap returns the mean distance between the sequence values that s has read.
+func (s *scan) meanGap() int64 {
+	n := len(s.entries)
+	if n < 2 {
+		return 0
+	}
+	return (s.entries[n-1].seq - s.entries[0].seq) / int64(n-1)
 }
 
 // advance moves p past the rows of s. No row up to stableSeq can have committed after s was read.

@@ -54,6 +54,9 @@ func newStore(c Config) *store {
 
 func (s *store) features() features { return *cmp.Or(s.available.Load(), &features{}) }
 
+// knowsFeatures reports whether the last poll has succeeded.
+func (s *store) knowsFeatures() bool { return s.available.Load() != nil }
+
 // check verifies the tables and privileges. Without it, a batch that cannot be settled would be
 // published repeatedly. It adapts s to the table layout, so it must precede any other use of s.
 func (s *store) check(ctx context.Context) error {

@@ -54,6 +54,11 @@ type cursor struct {
 	lastAllocated int64
 }
 
+// isFarAhead reports whether the sequence is several batches per shard beyond seq.
+func (c cursor) isFarAhead(seq int64, batchSize int) bool {
+	return c.lastAllocated-seq > 2*shards*int64(batchSize)
+}
+
 func (w *lowWatermark) cursor(shard int) cursor {
 	return cursor{shard, w.byShard[shard], w.epoch, w.standbys, w.stableSeq, w.lastAllocated}
 }
