@@ -241,7 +241,7 @@ func TestPoisonMessageIsLoggedBeforeItsAttempt(t *testing.T) {
 		f.cfg.Inbox = suspectInbox{sessionInbox{f.inbox}}
 		f.cfg.Source = wrappedSource{Source: f.broker, alter: func(s consumer.Stream) consumer.Stream { return suspectStream{s} }}
 		named := func() []map[string]any {
-			return f.log.with("message runs alone: its process ended while it was in a handler")
+			return f.log.with("message runs alone: a process crashed while handling it")
 		}
 		f.cfg.Handler = handler(func(_ context.Context, _ *Tx, m *message) error {
 			if m.ID == "suspect" {

@@ -16,7 +16,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
-const asideDead = "message set aside for good, in the dead letters"
+const asideDead = "message set aside permanently in the dead-letter queue"
 
 // fakeDeadLetter is a DeadLetter that can simulate an outage.
 type fakeDeadLetter struct {
@@ -568,7 +568,7 @@ func TestDeadLetterCloseMisbehaves(t *testing.T) {
 			f.stop()
 			require.NoError(t, f.wait())
 		}
-		require.Len(t, f.log.with("the dead letters are left behind"), 1)
-		require.Len(t, f.log.with("the dead letters could not be closed in order"), 2)
+		require.Len(t, f.log.with("abandoning the dead-letter publisher"), 1)
+		require.Len(t, f.log.with("cannot close the dead-letter publisher"), 2)
 	})
 }

@@ -54,12 +54,19 @@ func (l messageLog) warn(ctx context.Context, text string, err error) {
 	l.WarnContext(ctx, text, attrError, err)
 }
 
+// attrFormerly holds a former phrase of a log line, which users' alerts may match.
+const attrFormerly = "ackafter.formerly"
+
+func (l messageLog) waitingAtStart(ctx context.Context, err error) {
+	l.WarnContext(ctx, "waiting for the database or broker", attrError, err, attrFormerly, "waiting for what is away, to start")
+}
+
 func (l messageLog) paused(err error) {
-	l.Warn("consumer paused: what it needs is away; nothing is lost, and no attempt is counted", attrError, err)
+	l.Warn("consumer paused: a dependency is unavailable; no message is lost, and no attempt is counted", attrError, err)
 }
 
 func (l messageLog) resumed(downtime time.Duration) {
-	l.Info("consumer resumed: messages are tried again", duration("ackafter.paused_for", downtime))
+	l.Info("consumer resumed: its dependencies are available again", duration("ackafter.paused_for", downtime))
 }
 
 // settled is called for every message, so it must not allocate unless debug logging is enabled.
@@ -95,7 +102,7 @@ func (l messageLog) failed(ctx context.Context, m *Message, err error, wait time
 
 // crashed names a suspected poison message before its attempt, which may kill the process.
 func (l messageLog) crashed(ctx context.Context, m *Message, times int) {
-	l.LogAttrs(ctx, slog.LevelWarn, "message runs alone: its process ended while it was in a handler",
+	l.LogAttrs(ctx, slog.LevelWarn, "message runs alone: a process crashed while handling it",
 		append(messageAttrs(m), slog.Int("ackafter.crashes", times))...)
 }
 
@@ -104,7 +111,7 @@ func (l messageLog) setAside(ctx context.Context, f Failure, err error, deadLett
 	attrs := append(messageAttrs(f.Message), slog.String("ackafter.reason", string(f.Reason)), slog.String(attrError, f.Error))
 	attrs = withStack(attrs, err)
 	level := slog.LevelError
-	text := "message set aside for good in failed_messages: somebody has to decide"
+	text := "message set aside permanently in failed_messages: it requires action"
 	switch {
 	case f.Reason == ReasonBehind:
 		level = slog.LevelDebug
@@ -114,11 +121,14 @@ func (l messageLog) setAside(ctx context.Context, f Failure, err error, deadLett
 		text = "message postponed"
 		attrs = append(attrs, duration("ackafter.retry_in", f.RetryIn))
 	case deadLetter:
-		text = "message set aside for good, in the dead letters"
+		text = "message set aside permanently in the dead-letter queue"
 	case !f.ForGood():
 		level = slog.LevelWarn
 		text = "message set aside, to be tried again later"
 		attrs = append(attrs, duration("ackafter.retry_in", f.RetryIn))
+	}
+	if level == slog.LevelError {
+		attrs = append(attrs, slog.String(attrFormerly, "message set aside for good"))
 	}
 	l.LogAttrs(ctx, level, text, attrs...)
 }
@@ -135,11 +145,11 @@ func withStack(attrs []slog.Attr, err error) []slog.Attr {
 func (l messageLog) unstored(ctx context.Context, f Failure, err error, wait time.Duration) {
 	attrs := append(messageAttrs(f.Message), slog.String("ackafter.reason", string(f.Reason)),
 		slog.Any(attrError, err), duration("ackafter.retry_in", wait))
-	l.LogAttrs(ctx, slog.LevelError, "message can be neither processed nor set aside: it is kept unacknowledged until somebody removes the cause", attrs...)
+	l.LogAttrs(ctx, slog.LevelError, "message can be neither processed nor set aside: it stays unacknowledged until an operator removes the cause", attrs...)
 }
 
 func (l messageLog) retried(ctx context.Context, f *Failure) {
-	l.LogAttrs(ctx, slog.LevelInfo, "message processed that had been set aside", messageAttrs(f.Message)...)
+	l.LogAttrs(ctx, slog.LevelInfo, "message processed by a delayed retry", messageAttrs(f.Message)...)
 }
 
 // uncounted logs an attempt that does not count against its message.
@@ -151,7 +161,7 @@ func (l messageLog) uncounted(ctx context.Context, m *Message, text string, err 
 
 // blocked logs prolonged contention.
 func (l messageLog) blocked(ctx context.Context, m *Message, err error) {
-	l.LogAttrs(ctx, slog.LevelWarn, "message held up by other transactions: does one keep a lock?",
+	l.LogAttrs(ctx, slog.LevelWarn, "message held up by other transactions: look for one that holds a lock",
 		append(messageAttrs(m), slog.Any(attrError, err))...)
 }
 

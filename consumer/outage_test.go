@@ -17,8 +17,8 @@ import (
 var errUnavailable = fmt.Errorf("connection refused: %w", consumer.ErrOutage)
 
 const (
-	paused  = "consumer paused: what it needs is away; nothing is lost, and no attempt is counted"
-	resumed = "consumer resumed: messages are tried again"
+	paused  = "consumer paused: a dependency is unavailable; no message is lost, and no attempt is counted"
+	resumed = "consumer resumed: its dependencies are available again"
 )
 
 func TestOutagePausesAndResumes(t *testing.T) {

@@ -205,7 +205,7 @@ func TestLongContentionIsLogged(t *testing.T) {
 		f.broker.Publish(msg("a"))
 		f.start()
 		f.finish()
-		lines := f.log.with("message held up by other transactions: does one keep a lock?")
+		lines := f.log.with("message held up by other transactions: look for one that holds a lock")
 		require.Len(t, lines, 1)
 		require.Equal(t, "WARN", lines[0]["level"])
 		require.Equal(t, "lock timeout: contention", lines[0]["error"])

@@ -31,7 +31,7 @@ func (f *fixture) checkSource(check func() error) {
 	f.cfg.Source = checked{f.broker, nil, func(context.Context, consumer.Plan) error { return check() }}
 }
 
-const waiting = "waiting for what is away, to start"
+const waiting = "waiting for the database or broker"
 
 func TestOutageAtTheStartIsWaitedFor(t *testing.T) {
 	inBubble(t, func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 
 const (
 	asideLater = "message set aside, to be tried again later"
-	asideEver  = "message set aside for good in failed_messages: somebody has to decide"
+	asideEver  = "message set aside permanently in failed_messages: it requires action"
 )
 
 // hooked records the calls of OnSetAside.
@@ -72,7 +72,7 @@ func TestSetAsideSucceedsLater(t *testing.T) {
 		require.Equal(t, []string{"a"}, in.committed())
 		require.Empty(t, in.setAside())
 		require.Empty(t, told.all())
-		require.Len(t, f.log.with("message processed that had been set aside"), 1)
+		require.Len(t, f.log.with("message processed by a delayed retry"), 1)
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
-const unstored = "message can be neither processed nor set aside: it is kept unacknowledged until somebody removes the cause"
+const unstored = "message can be neither processed nor set aside: it stays unacknowledged until an operator removes the cause"
 
 // A message that the inbox refuses is kept, reported and retried. It blocks only its own key.
 func TestRefusedMessageHoldsUpOnlyItself(t *testing.T) {

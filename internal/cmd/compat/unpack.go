@@ -43,6 +43,7 @@ func unpack(ctx context.Context, commit, dir string) ([]string, error) {
 		return nil, err
 	}
 	var packages []string
+	reworded := rewordedLogs()
 	err = fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
@@ -65,6 +66,7 @@ func unpack(ctx context.Context, commit, dir string) ([]string, error) {
 		}
 		if strings.HasSuffix(name, ".go") {
 			content = rewritePaths(content, library)
+			content = []byte(reworded.Replace(string(content)))
 		}
 		return writeFile(filepath.Join(dir, name), content)
 	})
