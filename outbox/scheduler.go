@@ -300,7 +300,7 @@ func (s *scheduler) startBatch(ctx context.Context, i int) {
 	reader.held.requeue(func(lane int64) bool { return reader.leased[lane] || s.relay.detached.has(lane) })
 	from := s.watermark.cursor(i)
 	size := s.cfg.BatchSize
-	if shard.lastBatch.IsZero() && from.isFarAhead(shard.oldest, size) {
+	if shard.lastBatch.IsZero() && from.isFarAhead(shard.oldest, 5*size) { // a small backlog is not worth another batch
 		size = min(size, sampleSize) // the backlog at a start may belong to a dead target
 	}
 	plan, worthwhile := reader.plan(s.relay.targets, from, size, shard.hasNew)
