@@ -334,7 +334,7 @@ func (s *drainSession) retry(ctx context.Context, apply applyFunc, failed failed
 	if err != nil {
 		return &fs[0], s.fail(ctx, b, fs, err, failed)
 	}
-	s.plan.successes.Add(int64(len(fs)))
+	s.plan.expectBacklog()
 	ended = nil
 	for _, c := range b.chains {
 		if c.taken == len(c.rows) {

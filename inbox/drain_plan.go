@@ -41,6 +41,10 @@ const (
 	maxRolledBack  = 64
 )
 
+// expectBacklog makes the next retry search for a backlog. An idle poller resets the count of successes,
+// and each lease until the threshold would cost as much as five messages of a drain.
+func (p *drainPlan) expectBacklog() { p.successes.Store(drainThreshold) }
+
 func (p *drainPlan) size() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -63,8 +63,12 @@ func (in *Inbox) RetryDue(ctx context.Context, subscriber string,
 	if err == nil {
 		s.state.plan.successes.Add(1)
 	}
-	if d == consumer.Removed {
-		s.unblockNext(ctx, f.Message.Key)
+	if d != consumer.Removed {
+		return f, err
+	}
+	hasSuccessor := s.unblockNext(ctx, f.Message.Key)
+	if hasSuccessor && err == nil {
+		s.state.plan.expectBacklog()
 	}
 	return f, err
 }

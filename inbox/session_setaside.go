@@ -186,10 +186,10 @@ func (s *session) insertStatement(f consumer.Failure, withProperties bool) (stri
 
 // unblockNext makes the first message of each key due if it has no predecessor left. It runs after
 // a commit that removes a message or blocks one, because two such transactions cannot see each other
-// earlier. If it fails, retrySession.sweep finds the messages.
-func (s *session) unblockNext(ctx context.Context, keys ...[]byte) {
+// earlier. If it fails, retrySession.sweep finds the messages. It reports whether it made any due.
+func (s *session) unblockNext(ctx context.Context, keys ...[]byte) (found bool) {
 	if !slices.ContainsFunc(keys, func(key []byte) bool { return len(key) > 0 }) {
-		return
+		return false
 	}
 	ctx, cancel := s.timer.Context(context.WithoutCancel(ctx), s.in.cfg.ClaimTimeout)
 	defer cancel()
@@ -197,8 +197,11 @@ func (s *session) unblockNext(ctx context.Context, keys ...[]byte) {
 	s.addResetEncoding(p)
 	s.addResetRole(p)
 	p.Add("select pg_catalog.set_config('enable_seqscan', 'off', true)") // see addIndexed
-	p.Add(s.in.order.unblock, s.subscriber, keys).Unprepared = true      // see prepareEarly
+	unblock := p.Add(s.in.order.unblock, s.subscriber, keys)
+	unblock.Unprepared = true // see prepareEarly
+	unblock.OnTag = func(tag pgconn.CommandTag) { found = tag.RowsAffected() > 0 }
 	_ = s.send(ctx, p)
+	return found
 }
 
 // maxStoredBytes is the size of the largest message that can be set aside. It is half of PostgreSQL's
