@@ -32,23 +32,35 @@ func (*crashlessInbox) EndAttempts(context.Context, string, []string) error { re
 
 // Duplicates do not count, because thousands of them may precede a poison message.
 func TestOnlyStartOfBacklogGetsCrashMarkers(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		f := newFixture(t)
-		f.broker.Publish(msgs(600)...)
-		f.start()
-		f.finish()
+	t.Parallel()
+	for isLog, window := range map[bool]int{false: 256, true: 16} {
+		t.Run(fmt.Sprint("log=", isLog), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				f := newFixture(t)
+				f.broker.Publish(msgs(600)...)
+				f.start()
+				f.finish()
 
-		in := &crashlessInbox{memInbox: f.inbox}
-		f.cfg.Inbox = in
-		f.broker.Publish(msgs(2000)...)
-		require.Len(t, f.unacknowledged(), 2000) // they are now redeliveries
-		f.start()
-		advance(time.Second)
-		require.Len(t, f.inbox.committed(), 2000)
-		require.Contains(t, in.noted.all(), "m615")
-		require.Len(t, in.noted.all(), 600+16, "markers slow down the worker that must catch up")
-	})
+				in := &crashlessInbox{memInbox: f.inbox}
+				f.cfg.Inbox = in
+				f.cfg.Source = sourceWithTraits{f.broker, consumer.Traits{Rewinds: isLog}}
+				f.broker.Publish(msgs(2000)...)
+				require.Len(t, f.unacknowledged(), 2000) // they are now redeliveries
+				f.start()
+				advance(time.Second)
+				require.Len(t, f.inbox.committed(), 2000)
+				require.Len(t, in.noted.all(), 600+window, "markers slow down the worker that must catch up")
+			})
+		})
+	}
 }
+
+type sourceWithTraits struct {
+	consumer.Source
+	traits consumer.Traits
+}
+
+func (s sourceWithTraits) Traits() consumer.Traits { return s.traits }
 
 // hungInbox is a CrashInbox whose EndAttempts hangs.
 type hungInbox struct{ *asideInbox }

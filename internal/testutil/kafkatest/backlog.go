@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"log/slog"
+	"math"
 	"runtime"
 	"sync"
 	"testing"
@@ -109,10 +110,15 @@ func HeapDuringPause(t *testing.T, source consumer.Source, b Backlog) int {
 	return grown
 }
 
+// liveHeap returns the least of several measurements, because a collection counts as live whatever is
+// allocated while it runs. Two collections also empty each sync.Pool.
 func liveHeap() int {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.GC() // empties each sync.Pool
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
+	least := math.MaxInt
+	for range 8 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		least = min(least, int(m.HeapAlloc))
+	}
+	return least
 }
