@@ -253,7 +253,7 @@ func (p *retryPoller[Tx]) handleFailure(ctx context.Context, a *retryAttempt, f 
 		}
 		return retryOutcome{more: true, failure: f}
 	}
-	p.log.warn(ctx, "cannot run delayed retries; trying again soon", err)
+	p.log.warn(ctx, "delayed retries cannot run, and are tried again soon", err)
 	return retryOutcome{}
 }
 
@@ -263,7 +263,7 @@ func (p *retryPoller[Tx]) handlePossibleOutage(ctx context.Context, a *retryAtte
 	var first bool
 	p.group.withCounts(f.Message.ID, func(c *transientCounts) { first = c.pending.Tries() == 1 })
 	if first {
-		p.log.warn(ctx, "a delayed retry is not counted yet: its error may be an outage", err)
+		p.log.warn(ctx, "a delayed retry is tried again soon: its error may be an outage", err)
 	}
 	return retryOutcome{more: first && p.transient.tracker.Unresolved() < maxRemembered}
 }
