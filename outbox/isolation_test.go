@@ -101,7 +101,7 @@ func TestSlowRetryDelaysNoOtherRetry(t *testing.T) {
 	s.dispatch(outbox.Config{Publisher: p, RetryLater: fastRetries()})
 	s.await("the retry", func() bool { return calls.Load() == 1 })
 	s.write(lane("fast", "0")...)
-	s.awaitRows(0, "outbox")
+	s.awaitRows(0, "outbox where aggregatetype = 'fast'") // the slow lane's second event may wait in either table
 	s.awaitRows(0, "failed_messages where topic = 'fast'")
 	release()
 	require.Equal(t, numbers(2), s.drained("slow"))
