@@ -55,6 +55,26 @@ func TestOnlyStartOfBacklogGetsCrashMarkers(t *testing.T) {
 	}
 }
 
+func TestProducersDuplicatesDoNotProlongCrashMarkers(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		f := newFixture(t)
+		in := &crashlessInbox{memInbox: f.inbox}
+		f.cfg.Inbox = in
+		f.cfg.Source = sourceWithTraits{f.broker, consumer.Traits{Rewinds: true}}
+		for i, m := range msgs(2000) {
+			f.broker.Publish(m)
+			if i%10 == 0 {
+				f.broker.Publish(msg(m.ID))
+			}
+		}
+		require.Len(t, f.unacknowledged(), 2200) // they are now redeliveries
+		f.start()
+		advance(time.Second)
+		require.Len(t, f.inbox.committed(), 2000)
+		require.Less(t, len(in.noted.all()), 300)
+	})
+}
+
 type sourceWithTraits struct {
 	consumer.Source
 	traits consumer.Traits
