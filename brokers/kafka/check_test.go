@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
 	"log"
@@ -147,7 +148,8 @@ func TestCheckTLS(t *testing.T) {
 	defer server.Close()
 	at := []string{server.Listener.Addr().String()}
 	check(t, kafka.Config{Brokers: at}, true, "is TLS missing")
-	check(t, kafka.Config{Brokers: at, TLS: &tls.Config{}}, false, "not trusted", "RootCAs of Config.TLS")
+	noRoots := &tls.Config{RootCAs: x509.NewCertPool()} // parsing the system's roots can outlast DialTimeout on a busy machine
+	check(t, kafka.Config{Brokers: at, TLS: noRoots}, false, "not trusted", "RootCAs of Config.TLS")
 	check(t, kafka.Config{Brokers: kafkatest.Brokers(t), TLS: &tls.Config{}}, true, "TLS")
 }
 

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -62,6 +63,7 @@ func TestEveryOrderEndsConsistently(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer clients.Wait()
 	defer cancel()
+	defer r.logUnfinished()
 	const clientCount = 4
 	for range clientCount {
 		clients.Go(func() {
@@ -93,6 +95,23 @@ func TestEveryOrderEndsConsistently(t *testing.T) {
 	kill()
 	require.Positive(t, kills)
 	t.Logf("seed %d, %d kills: %v", seed, kills, r.audit(orders))
+}
+
+// logUnfinished explains a failed run with the rows of the work that has not finished.
+func (r *run) logUnfinished() {
+	if !r.t.Failed() {
+		return
+	}
+	for _, query := range []string{
+		`select concat(now(), ' orders: ', array_agg(id order by id)) from %s.orders`,
+		`select to_jsonb(f)::text from %s.failed_messages f`,
+		`select to_jsonb(s)::text from %s.steps s where state in ('started', 'undoing')`,
+	} {
+		rows, _ := r.db.Query(r.t.Context(), r.db.SQL(query))
+		lines, err := pgx.CollectRows(rows, pgx.RowTo[string])
+		assert.NoError(r.t, err)
+		r.t.Log(strings.Join(lines, "\n"))
+	}
 }
 
 func newRun(t *testing.T, seed uint64, orders int) *run {

@@ -180,6 +180,8 @@ func work(cfg settings) error {
 	}
 	runner, err := consumer.New(consumer.Config[pgx.Tx]{
 		Subscriber: "shop", Source: broker, Inbox: in, Attempts: 20, Retry: consumer.Backoff{Max: 20 * time.Millisecond},
+		// Quick attempts keep a call with an unknown outcome in flight. This delay outlasts CallTimeout and SettleTime.
+		RetryLater: []time.Duration{2 * time.Second},
 		Handler: consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 			return s.handle(ctx, tx, string(m.Body))
 		}),

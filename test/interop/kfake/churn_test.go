@@ -238,8 +238,13 @@ func (c *churn) finish(published int) {
 	ctx, stop := context.WithCancel(c.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- source.Run(ctx, c.serveQuickly) }()
+	defer func() {
+		if c.t.Failed() {
+			c.t.Logf("health: %v, partitions: %+v", source.Health(), source.Partitions())
+		}
+	}()
 	for before := c.left(source); before > 0; before = c.left(source) {
-		kafkatest.Eventually(c.t, "the last member gets on", func() bool { return c.left(source) < before })
+		kafkatest.Eventually(c.t, "the last member makes progress", func() bool { return c.left(source) < before })
 	}
 	stop()
 	if err := <-done; err != nil {
