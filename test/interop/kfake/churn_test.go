@@ -231,7 +231,12 @@ func (c *churn) sample(ctx context.Context) {
 
 // finish lets a last member handle what is left.
 func (c *churn) finish(published int) {
-	source, err := kafka.New(c.config(&kafkatest.Cutter{}))
+	config := c.config(&kafkatest.Cutter{})
+	// With the short timeouts of the churn, a busy machine ends each generation before it has fetched.
+	config.SessionTimeout = 10 * time.Second
+	config.RebalanceTimeout = 5 * time.Second
+	config.RequestTimeout = 10 * time.Second
+	source, err := kafka.New(config)
 	if err != nil {
 		c.t.Fatal(err)
 	}
