@@ -18,10 +18,12 @@ type shardStream struct {
 	split    *splitStream
 	backlog  *shardBacklog
 	shard    string
-	stopping <-chan struct{}
+	stopping <-chan struct{} // closed when the real stream ends or the shard's runner stops
 
-	mu        sync.Mutex
-	originals map[*Message]splitMessage // by copy; nil after close
+	mu sync.Mutex
+	// originals maps each copy that the runner holds to the message of the real stream, which
+	// accepts only its own pointers in Ack and Release. It is nil after close.
+	originals map[*Message]splitMessage
 }
 
 func (s *shardStream) Name() string { return s.split.source.Name() + " (shard " + s.shard + ")" }
@@ -33,8 +35,9 @@ func (s *shardStream) Next(ctx context.Context, limit int) ([]*Message, error) {
 		}
 		select {
 		case <-s.backlog.notEmpty:
-		case <-s.stopping:
+		case <-s.stopping: // take now returns io.EOF
 		case <-ctx.Done():
+			// If the stream has ended too, Stream.Next must return io.EOF and not the context's error.
 			if !syncutil.Closed(s.stopping) {
 				return nil, ctx.Err()
 			}
@@ -42,6 +45,7 @@ func (s *shardStream) Next(ctx context.Context, limit int) ([]*Message, error) {
 	}
 }
 
+// take returns copies of up to limit messages of the backlog, without waiting.
 func (s *shardStream) take(limit int) ([]*Message, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +67,8 @@ func (s *shardStream) Ack(ctx context.Context, ms ...*Message) error {
 	return s.forward(ctx, s.split.source.Ack, ms)
 }
 
-// forward passes the originals of ms to settle, and forgets them.
+// forward passes the originals of ms to settle, the real stream's Ack or Release, and forgets them.
+// It forgets them even if settle fails, because the real stream accepts each message only once.
 func (s *shardStream) forward(ctx context.Context, settle func(context.Context, ...*Message) error, ms []*Message) error {
 	originals := make([]*Message, 0, len(ms))
 	s.mu.Lock()
@@ -81,7 +86,8 @@ func (s *shardStream) forward(ctx context.Context, settle func(context.Context, 
 	return settle(ctx, originals...)
 }
 
-// close returns the messages that were neither acknowledged nor released.
+// close ends the stream. It returns the messages that were neither acknowledged nor released, which
+// the caller must requeue for the shard's next runner.
 func (s *shardStream) close() []splitMessage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,10 +96,12 @@ func (s *shardStream) close() []splitMessage {
 	return left
 }
 
-// unrouted lists messages without a shard for Health.
+// unrouted lists the messages for which Split's route has found no shard. The runner finds this method
+// by a type assertion, and reports them in Health.Unstored.
 func (s *shardStream) unrouted() []Unstored { return s.split.router.oldest() }
 
-// withReleaser returns s, as a Releaser if the real stream is one.
+// withReleaser returns s, as a Releaser if the real stream is one. The runner detects a Releaser by a
+// type assertion, so shardStream itself must not have a Release method.
 func (s *shardStream) withReleaser() Stream {
 	if r, ok := s.split.source.(Releaser); ok {
 		return releasingShardStream{s, r}

@@ -15,18 +15,22 @@ import (
 
 var errGoexit = errors.New("the publisher called runtime.Goexit")
 
-// call is one call of Publish.
+// call is one call of Publish. A fanout starts run in a new goroutine. Once done is closed, the batch
+// calls finish, which turns the results into states of the entries and outcomes of the permits.
+//
+// A slow call may be detached: it continues after its batch has committed, and relay.settleDetached
+// calls finish instead.
 type call struct {
 	entries []*entry
 	permits map[string]*permit // by target
-	probe   bool               // it takes one event per target
+	probe   bool               // it tests paused targets, with one event for each
 	began   time.Time
-	id      int64 // set when the call is detached
+	id      int64 // zero unless the call is detached
 
 	done chan struct{}
 	// These are valid once done is closed.
-	results  []error
-	fault    error // of the publisher itself
+	results  []error // one per entry, or nil if every event was confirmed
+	fault    error   // the call failed as a whole, for example with a panic; overrides results
 	took     time.Duration
 	canceled bool // by a shutdown
 }
@@ -36,7 +40,8 @@ func (c *call) run(ctx context.Context, cfg *Config, h *health) {
 	defer close(c.done)
 	ctx, cancel := context.WithTimeout(ctx, cfg.PublishTimeout)
 	defer cancel()
-	defer h.trackCall(ctx, c.entries[0].ID)()
+	endTracking := h.trackCall(ctx, c.entries[0].ID)
+	defer endTracking()
 	defer func() {
 		c.took = time.Since(c.began)
 		c.canceled = errors.Is(ctx.Err(), context.Canceled)
@@ -48,21 +53,24 @@ func (c *call) run(ctx context.Context, cfg *Config, h *health) {
 	for i, e := range c.entries {
 		ms[i] = &e.Message
 	}
-	if c.entries[0].targetErr != nil {
+	if c.entries[0].targetErr != nil { // such an entry is always alone in its call
 		c.fault = c.entries[0].targetErr
 		return
 	}
+	// recover does not detect runtime.Goexit, so the fault is set first, and cleared if Publish returns.
 	c.fault = errGoexit
 	c.results = publishObserved(ctx, cfg, ms)
 	c.fault = nil
 	for _, result := range c.results {
 		if result != nil && !errors.Is(result, brokers.ErrNotSent) {
-			_ = result.Error() // a nil pointer in an error must panic here, where that is recovered
+			// An error that holds a nil pointer may panic when it is used. That must happen here,
+			// where the panic is recovered, and not later in finish.
+			_ = result.Error()
 		}
 	}
 	tried := func(result error) bool { return !errors.Is(result, brokers.ErrNotSent) }
 	switch {
-	case c.results == nil:
+	case c.results == nil: // every event was confirmed
 	case len(c.results) != len(ms):
 		c.fault = fmt.Errorf("%T has returned %d results for %d events", cfg.Publisher, len(c.results), len(ms))
 	case ctx.Err() != nil && !slices.ContainsFunc(c.results, tried):
@@ -86,9 +94,12 @@ func (c *call) ignoreCancellation() {
 }
 
 // finish records the results in the entries and releases the permits. It returns an error only for a
-// failure that no single event or target caused.
+// failure that no single event or target caused. An entry that is neither confirmed nor failed becomes
+// deferred: a later batch publishes it, and it is not charged an attempt.
 func (c *call) finish(t *targets, retryLater []time.Duration) (outage error) {
-	unsent := map[int64]bool{} // a later event of such a lane must not be retried before it
+	// unsent holds the lanes (the events of one topic and key) that have a deferred event. A later event
+	// of such a lane must not fail, because its retry could overtake the deferred one.
+	unsent := map[int64]bool{}
 	for i, e := range c.entries {
 		e.state = deferred
 		var ownFailure error
@@ -109,18 +120,22 @@ func (c *call) finish(t *targets, retryLater []time.Duration) (outage error) {
 		}
 	}
 	t.suspects.acquit(c.entries)
+	detached := c.id != 0
 	for _, p := range c.permits {
-		if outage != nil && c.id != 0 {
-			p.refusal = outage // no batch is left to report it
+		if outage != nil && detached {
+			p.refusal = outage // no batch is left to report the outage, so the target pauses instead
 		}
 		t.release(p, c.took)
 	}
 	return outage
 }
 
-// applyResult records the publisher's result for entry i, and returns it if it is an outage. blocked
-// reports that an earlier event of the entry's lane was not sent.
-func (c *call) applyResult(i int, t *targets, blocked bool, retryLater []time.Duration) (outage error) {
+// applyResult records the publisher's result for entry i, and returns it if it is an outage.
+// behindUnsent reports that an earlier event of the entry's lane was not sent.
+//
+// The entry stays deferred unless a case confirms or fails it. Setting the permit's refusal pauses the
+// target when the permit is released.
+func (c *call) applyResult(i int, t *targets, behindUnsent bool, retryLater []time.Duration) (outage error) {
 	e := c.entries[i]
 	p := c.permits[e.target.Name]
 	p.event = e.name()
@@ -140,7 +155,7 @@ func (c *call) applyResult(i int, t *targets, blocked bool, retryLater []time.Du
 		p.refusal = result // other receivers work, so only this one pauses
 	case errors.Is(result, consumer.ErrOutage):
 		return result
-	case blocked:
+	case behindUnsent: // a retry of this event could overtake the unsent one
 	case errors.Is(result, brokers.ErrTargetDown):
 		p.refusal = result
 		e.fail(result, retryLater)
@@ -152,7 +167,7 @@ func (c *call) applyResult(i int, t *targets, blocked bool, retryLater []time.Du
 }
 
 // blame returns the failure of entry i if it would normally cost no attempt, but the evidence shows
-// that this event causes it. Otherwise it returns nil.
+// that this event causes it. Otherwise it returns nil. It also adds the failure to the evidence in s.
 func (c *call) blame(i int, s *suspects) error {
 	if c.canceled {
 		return nil
@@ -169,7 +184,9 @@ func (c *call) blame(i int, s *suspects) error {
 		isOwn = s.blameForBackPressure(e)
 	case c.fault != nil, errors.Is(result, consumer.ErrOutage):
 		isOwn = s.blame(e)
-	case i == 0 && errors.Is(result, brokers.ErrNotSent): // only the first event has no reason to remain unsent
+	case i == 0 && errors.Is(result, brokers.ErrNotSent):
+		// A later event may be unsent because an earlier one failed or used up the timeout.
+		// The first event has no such reason.
 		isOwn = s.blame(e)
 	}
 	if !isOwn {

@@ -26,16 +26,21 @@ const (
 
 // pause is the open circuit breaker of one target. The target gets no calls, except for one probe at
 // a time: a call with a single event, which tests whether it has recovered.
+//
+// targets creates and ends pauses, and targets.mu guards them.
 type pause struct {
 	cause     error
 	since     time.Time
 	downSince time.Time // zero unless cause is brokers.ErrTargetDown
-	failures  int       // the call that began the pause, and the failed probes
+	failures  int       // counts the call that began the pause, and each failed probe
 
 	nextProbe     time.Time
 	probing       bool      // a probe is running
-	reservedUntil time.Time // a batch is already reading an event for the probe
-	lastProbed    eventName // the event of the last probe, if it met back pressure
+	reservedUntil time.Time // until then, no other batch reads the target's events; see reserve
+
+	// lastProbed is the event of the last probe, if it met back pressure. If the target then accepts
+	// a different event, lastProbed is suspected of causing the back pressure.
+	lastProbed eventName
 }
 
 // extend records that the target has rejected a call, and schedules the next probe.
@@ -53,7 +58,9 @@ func (p *pause) extend(cause error, now time.Time) {
 	}
 }
 
-// reserve keeps other shards from reading events for the same probe, or the same failBudget.
+// reserve records that the batch of one shard is about to read the target's events, for a probe or to
+// fail them without a call. Other shards would read events in vain, because there is only one probe and
+// one failBudget. The reservation expires, because the batch may make no call that would end it.
 func (p *pause) reserve(now time.Time) {
 	if p.failsFast(now) {
 		p.reservedUntil = now.Add(minPause)
@@ -68,19 +75,25 @@ func (p *pause) probeInterval() time.Duration {
 
 func (p *pause) allowsProbe(now time.Time) bool { return !p.probing && !now.Before(p.nextProbe) }
 
-// failsFast reports whether the target's events fail without a call.
+// failsFast reports whether the target's events fail without a call. They do not while a probe is due,
+// because the probe needs one of them to detect that the target has recovered.
 func (p *pause) failsFast(now time.Time) bool {
-	return now.Before(p.nextProbe) && !p.downSince.IsZero() && now.Sub(p.downSince) > failFastAfter
+	probeIsDue := !now.Before(p.nextProbe)
+	downForLong := !p.downSince.IsZero() && now.Sub(p.downSince) > failFastAfter
+	return downForLong && !probeIsDue
 }
 
-// failBudget is a token bucket that enforces failRate. The zero value is full.
+// failBudget is a token bucket that enforces failRate for all targets of a dispatcher. It holds the
+// tokens of one second. The zero value is full. targets.mu guards it.
 type failBudget struct {
-	spent float64 // as of at
-	at    time.Time
+	spent float64   // tokens that were taken and not yet refilled
+	at    time.Time // when spent was last updated
 }
 
+// available refills the bucket, and returns how many events may be written now.
 func (b *failBudget) available(now time.Time) int {
-	b.spent = max(b.spent-now.Sub(b.at).Seconds()*failRate, 0)
+	refilled := now.Sub(b.at).Seconds() * failRate
+	b.spent = max(b.spent-refilled, 0)
 	b.at = now
 	return int(failRate - b.spent)
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 )
 
+// closeTimeout limits how long [Release] waits to close a connection. Release does not use the caller's
+// context, which may already be canceled.
 const closeTimeout = time.Second
 
 // ErrPoolExhausted is wrapped, together with context.DeadlineExceeded, when a wait for a connection
@@ -24,18 +26,24 @@ var ErrPoolExhausted = errors.New("no connection of the pool became free")
 // Acquire takes a connection for the library's own statements. Use [Budget.Acquire] if user code
 // runs while the connection is held.
 func Acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
-	expired := ctx.Err() != nil
+	// A context that is already done fails without waiting, so a full pool is not the cause.
+	alreadyDone := ctx.Err() != nil
 	conn, err := pool.Acquire(ctx)
 	if err != nil {
-		if s := pool.Stat(); !expired && s.AcquiredConns() == s.MaxConns() {
+		stat := pool.Stat()
+		allInUse := stat.AcquiredConns() == stat.MaxConns()
+		if allInUse && !alreadyDone {
 			err = exhausted(pool, err)
 		}
 		return nil, err
 	}
-	Unreplicated(conn) // clears a warning left by the previous user
+	// Unreplicated clears the record of a commit that no standby confirmed. If the connection's previous
+	// user left one, CheckCommit would report it for the caller's commit.
+	Unreplicated(conn)
 	return conn, nil
 }
 
+// exhausted adds [ErrPoolExhausted] and the remedy to err, if err is a timeout.
 func exhausted(pool *pgxpool.Pool, err error) error {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return err
@@ -78,7 +86,10 @@ func RetryReadOnly(pool *pgxpool.Pool, try func() error) error {
 	if !pgerr.Is(err, pgerr.ReadOnlyTransaction) {
 		return err
 	}
-	for range pool.Stat().TotalConns() + 1 {
+	// Every connection in the pool may still lead to the old primary, and Release closes one on each
+	// failure. One attempt more than there are connections therefore reaches a new connection.
+	attempts := pool.Stat().TotalConns() + 1
+	for range attempts {
 		if err = try(); !pgerr.Is(err, pgerr.ReadOnlyTransaction) {
 			break
 		}

@@ -17,27 +17,40 @@ import (
 	"github.com/ackafter/ackafter/retention"
 )
 
+// The checks in this file compare three periods: how long the broker retains a message, how long its
+// deduplication record is kept (Keep), and the age at which workers set it aside (Horizon). A message
+// can take effect twice unless the broker's period or Horizon is shorter than Keep.
+
 // loadHorizon defaults Horizon to the longest one that workers have recorded, provided that every
-// subscriber with deduplication records has recorded one.
+// subscriber with deduplication records has recorded one. A subscriber without one may accept messages
+// of any age, so the later checks must not rely on the Horizon of the others.
 func (c *checker) loadHorizon(ctx context.Context) error {
 	horizons := c.table("horizons")
 	catalog, err := pgtx.ReadCatalog(ctx, c.unprepared, c.Schema, "horizons", "processed_messages")
+	if err != nil {
+		return err
+	}
 	if catalog.HasTable("horizons") && !catalog.Allows(pgtx.HorizonGrants) {
 		c.addf(Note, "this role cannot record its Horizon for cleaners to respect: grant select, insert, delete on %s", horizons)
 	}
 	canRead := catalog.Can("select", "horizons") && catalog.Can("select", "processed_messages")
-	if err != nil || !canRead || c.Horizon > 0 {
-		return err
+	if !canRead || c.Horizon > 0 {
+		return nil
 	}
-	var longest int64
-	var missing []string
 	subscribers, err := layout.Subscribers(ctx, c.unprepared, c.Schema)
 	if err != nil {
 		return err
 	}
-	err = c.row(ctx, fmt.Sprintf(`select %[2]s, array(select id from unnest($2::text[]) id
+	// The query returns the longest recorded Horizon, and up to 20 subscribers without one, which is
+	// enough for the note. It skips the outbox's names, outbox.Subscriber with an optional "/destination",
+	// because they do not belong to workers.
+	longestSQL := horizon.Nanoseconds("coalesce(max(horizon), '0')")
+	query := fmt.Sprintf(`select %[2]s, array(select id from unnest($2::text[]) id
 	where split_part(id, '/', 1) <> $1::text and id not in (select subscriber_id from %[1]s) limit 20)
-from %[1]s`, horizons, horizon.Nanoseconds("coalesce(max(horizon), '0')")), outbox.Subscriber, subscribers).Scan(&longest, &missing)
+from %[1]s`, horizons, longestSQL)
+	var longest int64
+	var missing []string
+	err = c.row(ctx, query, outbox.Subscriber, subscribers).Scan(&longest, &missing)
 	if len(missing) == 0 {
 		c.Horizon = time.Duration(longest)
 	} else if longest > 0 {
@@ -48,18 +61,22 @@ from %[1]s`, horizons, horizon.Nanoseconds("coalesce(max(horizon), '0')")), outb
 
 // retention checks that a cleaner is running. It also sets the default Keep for the broker checks.
 func (c *checker) retention(ctx context.Context) error {
-	if c.Keep > 0 && c.Horizon >= c.Keep { // the check of the workers uses only the recorded period
+	// Here Keep is still the value of --keep. The check of the workers does not cover that value,
+	// because it compares Horizon only with the period that is recorded in the database.
+	if c.Keep > 0 && c.Horizon >= c.Keep {
 		c.addf(Problem, "Horizon is %s, but --keep is only %s, so a message whose record is deleted could take effect twice: "+
 			"set Horizon below the retention period", operator.Span(c.Horizon), operator.Span(c.Keep))
 	}
-	var keep float64
+	var keepMillis float64
 	var idle bool
 	err := migrations.CheckFeature(ctx, c.unprepared, c.Schema, migrations.Retention)
 	if err == nil {
 		err = c.row(ctx, `select extract(epoch from keep)::float8 * 1000, coalesce(cleaned_at < now() - interval '2 days', false)
-from `+c.table("retention")+` where kind = 'processed'`).Scan(&keep, &idle)
+from `+c.table("retention")+` where kind = 'processed'`).Scan(&keepMillis, &idle)
 	}
-	if errors.Is(err, migrations.ErrOutdated) || errors.Is(err, pgx.ErrNoRows) || keep >= float64(retention.Forever.Milliseconds()) {
+	notRecorded := errors.Is(err, migrations.ErrOutdated) || errors.Is(err, pgx.ErrNoRows)
+	keptForever := keepMillis >= float64(retention.Forever.Milliseconds())
+	if notRecorded || keptForever {
 		c.addf(Note, "no retention period is set, so processed_messages grows without limit")
 		return nil
 	}
@@ -67,19 +84,20 @@ from `+c.table("retention")+` where kind = 'processed'`).Scan(&keep, &idle)
 		return err
 	}
 	if c.Keep == 0 {
-		c.Keep = milliseconds(keep)
+		c.Keep = milliseconds(keepMillis)
 	}
 	if idle {
 		return errors.New("no cleaner has run for two days: start one, or run `ackafter retention run`")
 	}
-	c.addf(OK, "deduplication records are kept for %s", operator.Span(milliseconds(keep)))
+	c.addf(OK, "deduplication records are kept for %s", operator.Span(milliseconds(keepMillis)))
 	return nil
 }
 
 // unlimited is the retention of a broker that never expires messages.
 const unlimited time.Duration = -1
 
-// milliseconds converts a broker setting. Negative and very large values mean unlimited.
+// milliseconds converts a period in milliseconds, such as a broker setting. Negative and very large
+// values mean unlimited.
 func milliseconds(n float64) time.Duration {
 	const century = 100 * 365 * 24 * time.Hour
 	if n < 0 || n > float64(century.Milliseconds()) {
