@@ -26,7 +26,7 @@ func (e *StatusError) Error() string { return fmt.Sprintf("status %d: %.300q", e
 // Check returns nil for a 2xx response. For any other, it reads from the body, which the caller still
 // closes, and returns a [*StatusError] that a step's call can return unchanged.
 //
-// refusals are the statuses with which the provider declines a request for good; none means 402. They
+// refusals are the statuses with which the provider declines a request permanently; none means 402. They
 // are marked by steps.Refuse, except for a response that [Transport] retries and for the problems of
 // package idempotency: a key mismatch is not a decline. Every other error leaves the step's outcome
 // unknown. Retry-After becomes consumer.RetryAfter. A mismatch or an expired response, which no retry

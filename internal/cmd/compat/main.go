@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"sync"
 	"syscall"
 )
 
@@ -67,17 +68,24 @@ func run(ctx context.Context, only selection) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", differencesFile, err)
 	}
-	var passed []bool
-	for _, r := range releases() {
-		if only.version != "" && only.version != r.version {
-			continue
-		}
-		results, err := testRelease(ctx, r, only, expected)
-		if err != nil {
-			return fmt.Errorf("%s: %w", r.version, err)
-		}
-		passed = append(passed, results...)
+	selected := slices.DeleteFunc(releases(), func(r release) bool { return only.version != "" && only.version != r.version })
+	results := make([][]bool, len(selected))
+	errs := make([]error, len(selected))
+	var running sync.WaitGroup // the tests mostly wait for servers
+	for i, r := range selected {
+		running.Go(func() {
+			var err error
+			results[i], err = testRelease(ctx, r, only, expected)
+			if err != nil {
+				errs[i] = fmt.Errorf("%s: %w", r.version, err)
+			}
+		})
 	}
+	running.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	passed := slices.Concat(results...)
 	if len(passed) == 0 {
 		return errors.New("no release has black-box tests in the selected packages")
 	}

@@ -2,9 +2,9 @@ package main
 
 import "strings"
 
-// rewordedLogs replaces the log messages of releases with today's. Released tests match them to count
-// events, and so can still check the behavior.
-func rewordedLogs() *strings.Replacer {
+// rewordedTexts replaces the log messages and error texts of releases with today's. Released tests
+// match them to count events or to tell errors apart, and so can still check the behavior.
+func rewordedTexts() *strings.Replacer {
 	return strings.NewReplacer(
 		"waiting for what is away, to start",
 		"waiting for the database or broker",
@@ -38,5 +38,17 @@ func rewordedLogs() *strings.Replacer {
 
 		"the dead letters could not be closed in order",
 		"cannot close the dead-letter publisher",
+
+		"it must read host:port", "it must have the form host:port",
+		"make the dead letters with NewDeadLetter", "create the DeadLetter with NewDeadLetter",
+		"not made by New or Group", "not created by New or Group",
+		"the log is another one from 2 on", "the log diverges at 2",
+		"does not know what was before it", "the log does not contain its leader epoch",
+		"closed while it was opened", "closed during the handshake",
+		"refuses the user", "rejected the user",
+		"not as Config.Declare says", "differs from Config.Declare",
+		"does not speak TLS", "does not use TLS",
+		"running already", "already running",
+		"make the source with Queue or New", "create the source with Queue or New",
 	)
 }

@@ -43,7 +43,7 @@ func unpack(ctx context.Context, commit, dir string) ([]string, error) {
 		return nil, err
 	}
 	var packages []string
-	reworded := rewordedLogs()
+	reworded := rewordedTexts()
 	err = fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
