@@ -11,12 +11,13 @@ type difference struct {
 	versions []string
 	pkg      string
 	test     string
+	hangs    bool // it would wait forever for the old result, so it is not run
 }
 
 type differences []difference
 
 // parseDifferences reads paragraphs. Each begins with lines of the form "VERSION,VERSION PACKAGE TEST",
-// and ends with the reason, which is indented.
+// and ends with the reason, which is indented. The word "hangs" may follow a top-level test.
 func parseDifferences(text string) (differences, error) {
 	var all differences
 	unexplained := 0 // the line of a difference whose reason has not been read
@@ -28,8 +29,8 @@ func parseDifferences(text string) (differences, error) {
 		case len(fields) == 0 || line[0] == '#':
 		case line[0] == ' ' || line[0] == '\t':
 			unexplained = 0
-		case len(fields) == 3:
-			all = append(all, difference{versions: strings.Split(fields[0], ","), pkg: fields[1], test: fields[2]})
+		case len(fields) == 3, len(fields) == 4 && fields[3] == "hangs":
+			all = append(all, difference{versions: strings.Split(fields[0], ","), pkg: fields[1], test: fields[2], hangs: len(fields) == 4})
 			unexplained = i + 1
 		default:
 			return nil, fmt.Errorf("line %d: want versions, a package and a test, but found %q", i+1, line)
@@ -38,13 +39,16 @@ func parseDifferences(text string) (differences, error) {
 	return all, nil
 }
 
-// of returns the tests of a package that are expected to fail.
-func (all differences) of(version, pkg string) []string {
-	var tests []string
+// of returns the tests of a package that are expected to fail, and those that would hang.
+func (all differences) of(version, pkg string) (failing, hanging []string) {
 	for _, d := range all {
-		if d.pkg == pkg && slices.Contains(d.versions, version) {
-			tests = append(tests, d.test)
+		switch {
+		case d.pkg != pkg || !slices.Contains(d.versions, version):
+		case d.hangs:
+			hanging = append(hanging, d.test)
+		default:
+			failing = append(failing, d.test)
 		}
 	}
-	return tests
+	return failing, hanging
 }

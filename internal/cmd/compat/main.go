@@ -111,7 +111,8 @@ func testRelease(ctx context.Context, r release, only selection, expected differ
 		if !only.includes(pkg) {
 			continue
 		}
-		s := suite{module: dir, pkg: pkg, tests: only.tests, expected: expected.of(r.version, pkg)}
+		failing, hanging := expected.of(r.version, pkg)
+		s := suite{module: dir, pkg: pkg, tests: only.tests, expected: failing, hanging: hanging}
 		summary, err := s.run(ctx)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()

@@ -13,7 +13,9 @@ func TestEveryDifferenceHasAReason(t *testing.T) {
 	require.NoError(t, err)
 	all, err := parseDifferences(string(text))
 	require.NoError(t, err)
-	require.NotEmpty(t, all.of("0.3.0", "steps"))
+	failing, hanging := all.of("0.1.0", "brokers/rabbitmq")
+	require.Contains(t, failing, "TestCheckDeclares")
+	require.Equal(t, []string{"TestKeyThatPanicsEndsRun"}, hanging)
 
 	_, err = parseDifferences("0.1.0 inbox TestA\n\n0.2.0 inbox TestB\n\tA reason.\n")
 	require.ErrorContains(t, err, "line 1")

@@ -19,6 +19,7 @@ type suite struct {
 	pkg      string   // relative to module, and to the working directory
 	tests    string   // a pattern for go test -run
 	expected []string // the tests that must fail
+	hanging  []string // the tests that must not run
 }
 
 // run returns a summary, or an error with the output of each test that had an unexpected result.
@@ -37,7 +38,7 @@ func (s suite) run(ctx context.Context) (string, error) {
 	if err := s.verify(r); err != nil {
 		return "", err
 	}
-	summary := fmt.Sprintf("%d passed, %d skipped, %d expected differences", len(r.with("pass")), len(r.with("skip")), len(s.expected))
+	summary := fmt.Sprintf("%d passed, %d skipped, %d expected differences", len(r.with("pass")), len(r.with("skip")), len(s.expected)+len(s.hanging))
 	if len(repeated) > 0 {
 		summary += "; passed in a second run: " + strings.Join(repeated, " ")
 	}
@@ -123,7 +124,8 @@ func (s suite) writeOverlay(library string) (string, error) {
 }
 
 func (s suite) execute(ctx context.Context, tests string) results {
-	cmd := s.goCommand(ctx, "tool", "test2json", s.program(), "-test.v=test2json", "-test.timeout=20m", "-test.parallel=4", "-test.run="+tests)
+	cmd := s.goCommand(ctx, "tool", "test2json", s.program(), "-test.v=test2json", "-test.timeout=20m", "-test.parallel=4",
+		"-test.run="+tests, "-test.skip="+topLevelPattern(s.hanging))
 	events, _ := cmd.CombinedOutput() // the events say more than the exit status
 	return parseResults(events)
 }
