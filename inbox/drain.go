@@ -135,8 +135,7 @@ func (s *drainSession) list(ctx context.Context) error {
 	var ended bool // the last chain has met a row that is not ready
 	var leases int64
 	p := pipeline.New()
-	p.Add("select pg_catalog.set_config('enable_seqscan', 'off', true), pg_catalog.set_config('enable_bitmapscan', 'off', true), " +
-		"pg_catalog.set_config('jit', 'off', true)")
+	p.Add(useIndexesSQL + ", pg_catalog.set_config('enable_bitmapscan', 'off', true), pg_catalog.set_config('jit', 'off', true)")
 	query := p.Add(s.in.backlog.list, s.subscriber, strconv.FormatBool(s.request.KeepOrder), pausedTopics(ctx), s.state.due.reservedKeys(), s.plan.trusted())
 	query.Unprepared = true // the best plan depends on the size of the table
 	query.OnRow = func(values [][]byte) {

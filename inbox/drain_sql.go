@@ -21,7 +21,8 @@ type drainStatements struct {
 	// begun follows begin, and returns the transaction ID.
 	begun string
 	// take takes (subscriber, KeepOrder, ids). It locks the keys, deletes the messages that are still
-	// ready, and returns them for scanTaken. It never waits for a key.
+	// ready, and returns them for scanTaken. It never waits for a key. It finds each ID as an ordered
+	// range, because only the primary key delivers that order; see useIndexesSQL.
 	take string
 	// count takes (subscriber) and returns the number of messages that are due or behind, up to a limit.
 	count string
@@ -69,9 +70,9 @@ select key, message_id, topic, size, postponed, state from (
 			pgtext.Milliseconds(shortLockTimeout)),
 		take: `with taken as (delete from ` + table + ` where ctid = any (array(
 	select r.ctid from unnest($3::text[]) given (id), lateral (select ctid from ` + table + `
-		where subscriber_id = $1::text and message_id = id and unfinished = 0 and ` + runnable + `
+		where subscriber_id = $1::text and message_id between id and id and unfinished = 0 and ` + runnable + `
 		and case when octet_length(message_key) > 0 then ` + keyLockSQL(cfg, "pg_try_advisory_xact_lock", "message_key") + ` else true end
-		for update skip locked) r))
+		order by message_id for update skip locked) r))
 	and nullif(subscriber_id = $1::text and message_id = any ($3::text[]), false) is not null
 	returning *)
 select message_id, reason, error, attempts, message_type, topic, message_key, body, header_keys, header_values, message_time,

@@ -17,6 +17,7 @@ type planFixture struct {
 	*recoveryFixture
 	oneConnection *inbox.Inbox
 	rowsRead      int // from failed_messages, up to the latest handler
+	otherScans    int // of its indexes other than those by ID and by key, up to the latest handler
 }
 
 const planBacklog = 1000
@@ -34,9 +35,11 @@ func (b *planFixture) retry(ctx context.Context) *consumer.Failure {
 	f, err := b.oneConnection.RetryDue(ctx, "billing",
 		func(ctx context.Context, tx pgx.Tx, _ consumer.Failure) error {
 			// The first view has what this connection has not yet reported to the second.
-			return tx.QueryRow(ctx, `select own.seq_tup_read + own.idx_tup_fetch + reported.seq_tup_read + reported.idx_tup_fetch
+			return tx.QueryRow(ctx, `select own.seq_tup_read + own.idx_tup_fetch + reported.seq_tup_read + reported.idx_tup_fetch,
+					(select sum(pg_stat_get_xact_numscans(indexrelid) + idx_scan) from pg_stat_user_indexes i
+						where i.relid = own.relid and indexrelname not in ('failed_messages_pkey', 'failed_messages_order'))
 				from pg_stat_xact_user_tables own join pg_stat_user_tables reported using (relid)
-				where relid = $1::text::regclass`, b.Table("failed_messages")).Scan(&b.rowsRead)
+				where relid = $1::text::regclass`, b.Table("failed_messages")).Scan(&b.rowsRead, &b.otherScans)
 		},
 		func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Undone })
 	require.NoError(b.t, err)
@@ -69,4 +72,26 @@ func TestBulkRetryDoesNotScanAllDueMessagesForEachKey(t *testing.T) {
 		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
 	}
 	require.Less(t, b.rowsRead, 30*planBacklog)
+}
+
+// After a drain, the statistics say that the table's pages hold no rows. Every index then looks equally
+// cheap, although most of them would pass the subscriber's whole backlog for each message or key.
+func TestSecondBacklogIsNotSearchedThroughAnOperatorsIndex(t *testing.T) {
+	b := newPlanFixture(t)
+	b.store(planBacklog, planBacklog/2)
+	b.MustExec(t, "create table %s.saved as table %s.failed_messages")
+	b.MustExec(t, "delete from %s.failed_messages")
+	b.MustExec(t, "vacuum (analyze, truncate false) %s.failed_messages")
+	b.MustExec(t, "insert into %s.failed_messages overriding system value table %s.saved")
+
+	drain := &recovery.Drain[consumer.Failure]{Limit: 100, KeepOrder: true, Inbox: b.oneConnection, More: func() bool { return false }, OnCount: func(int64) {}}
+	for !drain.Backlog {
+		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
+	}
+	before := b.otherScans
+	for range 3 {
+		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
+		require.Len(t, drain.Batch, 100)
+	}
+	require.Less(t, b.otherScans-before, 30)
 }

@@ -100,12 +100,17 @@ func (k *claimedKeys) scan(values [][]byte) {
 
 func isTrue(value []byte) bool { return len(value) == 1 && value[0] == 1 }
 
-// addIndexed adds a statement on failed_messages that must use an index. That table is usually empty,
-// and a plan that was cached then would read all of a sudden backlog.
+// useIndexesSQL makes the statements that follow it in a transaction use the index that delivers their order.
+// failed_messages is usually empty, and then every plan looks cheap: a scan of the table, or of an index
+// that only selects the subscriber. Either would read all of a sudden backlog for each key or ID.
+const useIndexesSQL = `select pg_catalog.set_config('enable_seqscan', 'off', true), pg_catalog.set_config('enable_sort', 'off', true)`
+
+// addIndexed adds a statement on failed_messages with the settings of useIndexesSQL, and then resets
+// them for the handler.
 func addIndexed(p *pipeline.Pipeline, onRow func([][]byte), sql string, params ...any) {
-	p.Add("set local enable_seqscan = off")
+	p.Add(useIndexesSQL)
 	p.Add(sql, params...).OnRow = onRow
-	p.Add("set local enable_seqscan to default")
+	p.Add(`select pg_catalog.set_config('enable_seqscan', null, true), pg_catalog.set_config('enable_sort', null, true)`)
 }
 
 // checkKeysFree returns an error that wraps a *recovery.BusyError if one of ms could overlap a retry.

@@ -196,7 +196,7 @@ func (s *session) unblockNext(ctx context.Context, keys ...[]byte) (found bool) 
 	p := pipeline.New()
 	s.addResetEncoding(p)
 	s.addResetRole(p)
-	p.Add("select pg_catalog.set_config('enable_seqscan', 'off', true)") // see addIndexed
+	p.Add(useIndexesSQL)
 	unblock := p.Add(s.in.order.unblock, s.subscriber, keys)
 	unblock.Unprepared = true // see prepareEarly
 	unblock.OnTag = func(tag pgconn.CommandTag) { found = tag.RowsAffected() > 0 }
