@@ -64,7 +64,7 @@ select key, message_id, topic, size, postponed, state from (
 	select since, first, key, r.* from keys, lateral (select ` + columns + ` from ` + table + `
 		where subscriber_id = $1::text and ` + sameKeySQL("", "keys.message_key") + `
 		and ` + inChain + `
-		order by sequence limit (select 4000 / greatest(count(*), 1) from keys)) r
+		order by sequence limit (select least(4000, 16000 / greatest(count(*), 1)) from keys)) r
 ) listed order by since, first, key, sequence`,
 		begun: fmt.Sprintf(`select pg_catalog.pg_current_xact_id()::text, pg_catalog.set_config('lock_timeout', '%d', true)`,
 			pgtext.Milliseconds(shortLockTimeout)),
