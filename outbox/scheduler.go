@@ -96,7 +96,7 @@ func (s *scheduler) run(ctx context.Context, stop <-chan struct{}) {
 
 func (s *scheduler) untilNextPoll() time.Duration {
 	interval := s.interval
-	if s.running == s.cfg.Workers {
+	if s.running == s.cfg.Workers && !s.watermark.awaitsFirstStep() {
 		interval = s.cfg.Poll // keep polling, or busy shards would starve the others
 	}
 	return max(time.Until(s.lastPoll.Add(interval)), time.Until(s.pollBackoff.until))

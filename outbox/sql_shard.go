@@ -25,12 +25,15 @@ var scanSources = [scanKinds]string{
 			and aggregatetype not in (select unnest($5::text[]))
 		order by seq limit $6::int4`,
 
-	// This visits each topic of the shard, reads the first rows of those that are not skipped, and merges them.
-	byTopics: `with recursive topics as ((` + firstTopic + byTopicHash + `)
-			union all select next.* from topics, lateral (` + firstTopic + ` and ` + topicHash + ` > topics.hash` + byTopicHash + `) next)
-		select event.* from (select seq from topics, lateral (select seq from {outbox}
-					where ` + unreadInIndex + ` and ` + topicHash + ` = topics.hash order by seq - 0 limit $6::int4) unread
-				where hash not in (select hashtextextended(unnest($5::text[]), 0))
+	// This finds the first row of each topic in the shard, reads on in the topics that are not skipped, and
+	// merges their rows. Among the topics whose first row is unread, only the oldest can reach the result.
+	byTopics: `with recursive heads as ((` + firstOfTopic + byTopicHash + `)
+			union all select next.* from heads, lateral (` + firstOfTopic + ` and ` + topicHash + ` > heads.hash` + byTopicHash + `) next),
+		topics as (select hash, seq, seq >= $3::int8 and ` + notHeld + ` as unread from heads
+			where hash not in (select hashtextextended(unnest($5::text[]), 0))),
+		candidates as (select hash from topics where not unread union all (select hash from topics where unread order by seq limit $6::int4))
+		select event.* from (select seq from candidates, lateral (select seq from {outbox}
+					where ` + unreadInIndex + ` and ` + topicHash + ` = candidates.hash order by seq - 0 limit $6::int4) unread
 				order by seq limit $6::int4) first,
 			lateral (select ctid, * from {outbox} where shard = $1::int2 and destination = $2::text and seq = first.seq limit 1) event`,
 
@@ -45,8 +48,8 @@ const (
 	shardInIndex  = `hashtextextended(destination, shard) = hashtextextended($2::text, $1::int2)`
 	unreadInIndex = shardInIndex + ` and seq - 0 >= $3::int8 and ` + notHeld
 	topicHash     = `hashtextextended(aggregatetype, 0)`
-	firstTopic    = `select ` + topicHash + ` as hash from {outbox} where ` + shardInIndex
-	byTopicHash   = ` order by ` + topicHash + ` limit 1`
+	firstOfTopic  = `select ` + topicHash + ` as hash, seq from {outbox} where ` + shardInIndex
+	byTopicHash   = ` order by ` + topicHash + `, seq - 0 limit 1`
 )
 
 // readSQL reads the rows of a scan, up to the size of a batch, if the shard is locked. Its first

@@ -63,6 +63,12 @@ func (w *lowWatermark) cursor(shard int) cursor {
 	return cursor{shard, w.byShard[shard], w.epoch, w.standbys, w.stableSeq, w.lastAllocated}
 }
 
+// awaitsFirstStep reports that w was reset, and needs a query of pg_locks. Until then no scan can move its
+// position past the backlog of a skipped topic.
+func (w *lowWatermark) awaitsFirstStep() bool {
+	return w.candidate == 0 && w.lastAllocated >= watermarkStep
+}
+
 // scanFrom returns the positions at which a poll starts, and a function to call when it has succeeded.
 func (w *lowWatermark) scanFrom() (from [shards]int64, done func()) {
 	began := time.Now()

@@ -111,4 +111,6 @@ var inboxMutants = []mutant{
 		"return *comment + sql", "return sql", "./inbox", "SchemaPerTenant"},
 	{"SNS: a message recorded under its ID from SQS runs again", "inbox/session_claim.go",
 		"\t\ts.addSQSClaims(p, c)\n", "", "./inbox", "EitherID"},
+	{"inbox: a drain finds its IDs through any index", "inbox/drain_sql.go",
+		"order by message_id for update", "for update", "./inbox", "SecondBacklog"},
 }

@@ -56,4 +56,6 @@ var outboxMutants = []mutant{
 		"c.verifyStreak(ctx, id, event)", "", "./webhook", "EndsAFailureStreak"},
 	{"outbox: a shutdown costs a slow call an attempt", "outbox/relay.go",
 		"c.ignoreCancellation()", "_ = c", "./outbox", "ShutdownSettles"},
+	{"outbox: the scan by topics misses a topic whose first event is held", "outbox/sql_shard.go",
+		"from topics where not unread union all", "from topics where false union all", "./outbox", "ScanByTopics"},
 }
