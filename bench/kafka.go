@@ -112,8 +112,13 @@ func (k apacheKafka) feeds(ctx context.Context, topic string, workers int) ([]fe
 		CommitInterval: time.Second, StartOffset: kafkago.FirstOffset})
 	var feeds []feed
 	var readies []chan delivery
+	capacity := prefetch
+	if workers > 1 {
+		// One reader serves all partitions. It must not block on one that has finished its turn.
+		capacity = 1 << 20
+	}
 	for range workers {
-		ready := make(chan delivery, prefetch)
+		ready := make(chan delivery, capacity)
 		readies = append(readies, ready)
 		feeds = append(feeds, &kafkaFeed{reader, ready})
 	}
