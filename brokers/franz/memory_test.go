@@ -19,7 +19,7 @@ func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 		topic := kafkatest.New(t, kafkatest.Brokers(t), partitions)
 		topic.WriteLarge(partitions, each, codec, 0)
 		backlog := kafkatest.Backlog{Partitions: partitions, Messages: partitions * each, BufferBytes: partitions << 20, Pause: 2 * time.Second}
-		limit := backlog.BufferBytes + partitions*(4<<20+6*fetchBytes+2*kafkatest.LargeMessage)
-		assert.Less(t, kafkatest.HeapDuringPause(t, newSource(t, config(topic)), backlog), limit, codec)
+		backlog.Expected = backlog.BufferBytes + partitions*(4<<20+6*fetchBytes+2*kafkatest.LargeMessage)
+		assert.Less(t, kafkatest.HeapDuringPause(t, newSource(t, config(topic)), backlog), backlog.Expected, codec)
 	}
 }

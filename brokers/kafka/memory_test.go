@@ -27,7 +27,7 @@ func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 		if codec == 0 {
 			backlog.Pause += config.SessionTimeout
 		}
-		limit := backlog.BufferBytes + partitions*(3*fetchBytes+2*kafkatest.LargeMessage)
-		require.Less(t, kafkatest.HeapDuringPause(t, source, backlog), limit, codec)
+		backlog.Expected = backlog.BufferBytes + partitions*(3*fetchBytes+2*kafkatest.LargeMessage)
+		require.Less(t, kafkatest.HeapDuringPause(t, source, backlog), backlog.Expected, codec)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // ErrExpired reports that Kafka has deleted messages whose effects the database has lost.
@@ -161,6 +163,9 @@ func rewindState(r Rewind, lost, risk string) (state State, note string) {
 
 // recordRewind stores r, and counts and logs it if it has started.
 func (k *Keeper) recordRewind(ctx context.Context, record Record, r Rewind) error {
+	// A rebalance is likely just now. If it canceled a statement that commits, no worker would count the rewind.
+	ctx, cancel := syncutil.WithGracePeriod(ctx, time.Second)
+	defer cancel()
 	err := k.useStore(ctx, func(ctx context.Context) error { return k.guard.Store.SetRewind(ctx, k.server, record, r) })
 	if err == nil && r.State == Started {
 		k.guard.rewinds.Add(1)

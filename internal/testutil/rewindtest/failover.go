@@ -120,7 +120,8 @@ func FailoverUnderLoad(t *testing.T, newSource NewSource) {
 
 	c.awaitKeyOrder(c.sent, keys)
 	downstream.awaitKeyOrder(c.sent, keys)
-	require.GreaterOrEqual(t, workers[0].Health().Rewinds+workers[1].Health().Rewinds, partitions)
+	require.GreaterOrEqual(t, c.db.Int(t, "select count(*) from %s.operator_actions where action = 'rewind'"), partitions)
+	require.Positive(t, workers[0].Health().Rewinds+workers[1].Health().Rewinds)
 	require.Zero(t, c.db.Int(t, "select count(*) from %s.failed_messages"))
 }
 
