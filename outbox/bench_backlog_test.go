@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -93,20 +94,22 @@ select mod(hashint4(n) & 255, 16), n, 'live' || mod(n, $2), n, '', repeat('x', 2
 	return turn{rate: float64(n) / log.delays[n-1].Seconds(), p99: log.delays[n*99/100]}
 }
 
-// compareTurns reports the median ratio of the rates, and the median of the added p99 delay.
+// compareTurns reports the ratio of the rates, and the median p99 delay of each side.
 func compareTurns(b *testing.B, healthy, faulty func() turn) {
-	var ratios, added []float64
-	for range 5 {
-		without := healthy()
-		with := faulty()
-		b.Logf("healthy: %.0f/s, p99 %v; beside dead targets: %.0f/s, p99 %v", without.rate, without.p99, with.rate, with.p99)
-		ratios = append(ratios, with.rate/without.rate)
-		added = append(added, (with.p99 - without.p99).Seconds())
+	const rounds = 10
+	delays := map[string][]time.Duration{}
+	contender := func(name string, run func() turn) turns.Contender {
+		return turns.Contender{Name: name, Turn: func() float64 {
+			result := run()
+			delays[name] = append(delays[name], result.p99)
+			return result.rate
+		}}
 	}
-	slices.Sort(ratios)
-	slices.Sort(added)
-	b.ReportMetric(ratios[2], "beside-dead/healthy")
-	b.ReportMetric(added[2], "added-p99-s")
+	turns.Compare(b, rounds, contender("healthy", healthy), contender("beside-dead", faulty))
+	for name, p99s := range delays {
+		slices.Sort(p99s)
+		b.ReportMetric(p99s[len(p99s)/2].Seconds(), name+"-p99-s")
+	}
 }
 
 func isNamedDead(topic string) bool { return topic == "dead" }

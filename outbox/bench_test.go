@@ -3,7 +3,6 @@ package outbox_test
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,12 +15,15 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 	"github.com/ackafter/ackafter/outbox"
 )
 
-// drainTime returns how long a dispatcher takes to publish n events to the topic db.Schema. If
+const drainRounds = 20
+
+// drainRate returns how many of n events per second a dispatcher publishes to the topic db.Schema. If
 // other is set, a quarter as many events for that topic are mixed in.
-func drainTime(b *testing.B, db *pgtest.DB, p brokers.Publisher, n int, other string) float64 {
+func drainRate(b *testing.B, db *pgtest.DB, p brokers.Publisher, n int, other string) float64 {
 	db.MustExec(b, "truncate %s.outbox, %s.outbox_leases")
 	db.MustExec(b, `insert into %s.outbox (shard, id, aggregatetype, aggregateid, type, payload)
 select mod(n, 16), n, case mod(n, 5) when 0 then $2 else '%s' end, n, '', repeat('x', 200)::bytea
@@ -47,13 +49,7 @@ from generate_series(1, $1) n where mod(n, 5) > 0 or $2 <> ''`, n*5/4, other)
 	require.NoError(b, err)
 	require.NoError(b, d.Run(ctx))
 	require.Positive(b, took)
-	return took.Seconds()
-}
-
-func reportMedian(b *testing.B, unit string, round func() float64) {
-	ratios := []float64{round(), round(), round(), round(), round()}
-	slices.Sort(ratios)
-	b.ReportMetric(ratios[2], unit)
+	return float64(n) / took.Seconds()
 }
 
 func BenchmarkCompareFullQueue(b *testing.B) {
@@ -76,9 +72,11 @@ func BenchmarkCompareFullQueue(b *testing.B) {
 	drain := func(other string) float64 {
 		_, err := ch.QueuePurge(db.Schema, false)
 		require.NoError(b, err)
-		return drainTime(b, db, p, 20_000, other)
+		return drainRate(b, db, p, 20_000, other)
 	}
-	reportMedian(b, "beside-full/alone", func() float64 { return drain("") / drain(full) })
+	turns.Compare(b, drainRounds,
+		turns.Contender{Name: "alone", Turn: func() float64 { return drain("") }},
+		turns.Contender{Name: "beside-full", Turn: func() float64 { return drain(full) }})
 }
 
 func BenchmarkCompareMillionScheduled(b *testing.B) {
@@ -87,7 +85,7 @@ func BenchmarkCompareMillionScheduled(b *testing.B) {
 select now() + interval '1 day', mod(n, 16), n, 'later', '' from generate_series(1, 1000000) n`)
 	million.MustExec(b, "vacuum analyze %s.outbox_scheduled") // or autovacuum would run during a round
 	discard := publisherFunc(func(context.Context, []*consumer.Message) []error { return nil })
-	reportMedian(b, "million/none", func() float64 {
-		return drainTime(b, none, discard, 60_000, "") / drainTime(b, million, discard, 60_000, "")
-	})
+	turns.Compare(b, drainRounds,
+		turns.Contender{Name: "none", Turn: func() float64 { return drainRate(b, none, discard, 60_000, "") }},
+		turns.Contender{Name: "million", Turn: func() float64 { return drainRate(b, million, discard, 60_000, "") }})
 }

@@ -10,13 +10,17 @@ import (
 	kafkago "github.com/segmentio/kafka-go"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
-const backlog = 48_000
+const (
+	backlog = 48_000
+	rounds  = 20
+)
 
 // dispatchers publish a backlog, each one batch at a time.
-func (s *fixture) dispatchers(name string, n int) variant {
-	return variant{name, func() float64 {
+func (s *fixture) dispatchers(name string, n int) turns.Contender {
+	return turns.Contender{Name: name, Turn: func() float64 {
 		s.MustExec(s.b, "truncate %s.outbox")
 		s.refill()
 		confirmed := make(chan int, backlog)
@@ -32,16 +36,16 @@ func (s *fixture) dispatchers(name string, n int) variant {
 func BenchmarkCompareDispatcherByHand(b *testing.B) {
 	s := newFixture(b)
 	s.prepare(backlog)
-	compare(b, 5, s.dispatchers("dispatcher", 1), variant{"by-hand", s.byHand})
+	turns.Compare(b, rounds, turns.Contender{Name: "by-hand", Turn: s.byHand}, s.dispatchers("dispatcher", 1))
 }
 
 func BenchmarkCompareFourDispatchers(b *testing.B) {
 	s := newFixture(b)
 	s.prepare(backlog)
-	compare(b, 5, s.dispatchers("four", 4), s.dispatchers("one", 1))
+	turns.Compare(b, rounds, s.dispatchers("one", 1), s.dispatchers("four", 4))
 }
 
-// 300 000 events have passed one table since a transaction began that is still open. The other is
+// At least 300,000 events have passed one table since a transaction began that is still open. The other is
 // truncated before each round, since that transaction keeps vacuum from cleaning any table.
 func BenchmarkCompareOpenTransaction(b *testing.B) {
 	const events = 30_000
@@ -50,7 +54,11 @@ func BenchmarkCompareOpenTransaction(b *testing.B) {
 		confirmed := make(chan int, events)
 		d := s.dispatcher(1, confirmed)
 		b.Cleanup(start(b, d))
-		return func() float64 { s.refill(); d.Wake(); return rate(b, events, confirmed) }
+		return func() float64 {
+			s.refill()
+			d.Wake()
+			return rate(b, events, confirmed)
+		}
 	}
 	bloated, clean := newFixture(b), newFixture(b)
 	onBloated, onClean := running(bloated), running(clean)
@@ -62,10 +70,12 @@ func BenchmarkCompareOpenTransaction(b *testing.B) {
 	for range 300_000/events - 1 { // the warm-up round adds the rest
 		onBloated()
 	}
-	compare(b, 5, variant{"open-transaction", onBloated}, variant{"clean", func() float64 {
-		clean.MustExec(b, "truncate %s.outbox")
-		return onClean()
-	}})
+	turns.Compare(b, rounds,
+		turns.Contender{Name: "clean", Turn: func() float64 {
+			clean.MustExec(b, "truncate %s.outbox")
+			return onClean()
+		}},
+		turns.Contender{Name: "open-transaction", Turn: onBloated})
 }
 
 // byHand is a dispatcher written with pgx and kafka-go, without failure handling.

@@ -10,11 +10,13 @@ import (
 	wsql "github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql"
 	"github.com/ThreeDotsLabs/watermill/components/forwarder"
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 // Watermill reads batches as large as ours. Its forwarder publishes one message at a time.
 func BenchmarkCompareWatermillForwarder(b *testing.B) {
-	const events = 2000
+	const events = 1000
 	s := newFixture(b)
 	s.prepare(backlog)
 	schema := wsql.DefaultPostgreSQLSchema{SubscribeBatchSize: 1000, GenerateMessagesTableName: func(string) string { return s.Table("watermill") }}
@@ -24,7 +26,7 @@ func BenchmarkCompareWatermillForwarder(b *testing.B) {
 	must(b, err)
 	writer := forwarder.NewPublisher(table, forwarder.PublisherConfig{ForwarderTopic: "outbox"})
 
-	compare(b, 3, s.dispatchers("dispatcher", 1), variant{"watermill", func() float64 {
+	forward := func() float64 {
 		var ms []*message.Message
 		for _, e := range s.events(events) {
 			m := message.NewMessage(watermill.NewUUID(), e.Body)
@@ -34,7 +36,8 @@ func BenchmarkCompareWatermillForwarder(b *testing.B) {
 		must(b, writer.Publish(s.topic.Name, ms...))
 		rate(b, 1, confirmed) // its wait for the next poll does not count
 		return rate(b, events-1, confirmed)
-	}})
+	}
+	turns.Compare(b, rounds, turns.Contender{Name: "watermill", Turn: forward}, s.dispatchers("dispatcher", 1))
 }
 
 func (s *fixture) forwarder(schema wsql.SchemaAdapter, confirmed chan<- int) *forwarder.Forwarder {

@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -39,7 +40,9 @@ create table %s.entries (id text primary key, account text, cents bigint)`)
 			tell := func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 				return errors.Join(book(ctx, tx, m), outbox.Write(ctx, tx, outbox.Event{Topic: "payments", Key: string(m.Key), Type: "paid", Body: m.Body}))
 			}
-			compare(b, 7, variant{"with-event", func() float64 { return handle(b, db, tell) }}, variant{"without", func() float64 { return handle(b, db, book) }})
+			turns.Compare(b, rounds,
+				turns.Contender{Name: "without", Turn: func() float64 { return handle(b, db, book) }},
+				turns.Contender{Name: "with-event", Turn: func() float64 { return handle(b, db, tell) }})
 		})
 	}
 }

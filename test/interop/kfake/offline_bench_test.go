@@ -13,21 +13,21 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/turns"
 	"github.com/ackafter/ackafter/outbox"
 )
 
 // BenchmarkCompareOfflinePartition drains an outbox in which every tenth event is for a partition
 // that is either healthy or offline, and compares the rates of the other events.
 func BenchmarkCompareOfflinePartition(b *testing.B) {
-	var healthy, offline time.Duration
-	for range 4 * b.N {
-		healthy += drainOthers(b, false)
-		offline += drainOthers(b, true)
-	}
-	b.ReportMetric(healthy.Seconds()/offline.Seconds(), "offline/healthy")
+	const rounds = 10
+	turns.Compare(b, rounds,
+		turns.Contender{Name: "healthy", Turn: func() float64 { return drainOthers(b, false) }},
+		turns.Contender{Name: "offline", Turn: func() float64 { return drainOthers(b, true) }})
 }
 
-func drainOthers(b *testing.B, offline bool) time.Duration {
+// drainOthers returns the rate of the events whose partition is always healthy.
+func drainOthers(b *testing.B, offline bool) float64 {
 	const total, others = 30_000, 27_000
 	db, o := pgtest.ForMessages(b, pgtest.URL(b)), newBrokerOutage(b)
 	other := kafkatest.New(b, o.Brokers, 1)
@@ -56,5 +56,5 @@ func drainOthers(b *testing.B, offline bool) time.Duration {
 	kafkatest.Eventually(b, "the other events are published", func() bool { return o.cluster.PartitionInfo(other.Name, 0).HighWatermark >= others })
 	elapsed := time.Since(began)
 	require.Zero(b, db.Int(b, "select count(*) from %s.failed_messages"))
-	return elapsed
+	return others / elapsed.Seconds()
 }

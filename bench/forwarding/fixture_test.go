@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -24,28 +23,6 @@ func must(b *testing.B, err error) {
 	b.Helper()
 	if err != nil {
 		b.Fatal(err)
-	}
-}
-
-// variant is one of two compared implementations. round returns its rate per second.
-type variant struct {
-	name  string
-	round func() float64
-}
-
-// compare alternates the rounds, after one of each to warm up.
-func compare(b *testing.B, rounds int, ours, baseline variant) {
-	ours.round()
-	baseline.round()
-	var our, their, ratios []float64
-	for range rounds {
-		x, y := ours.round(), baseline.round()
-		our, their, ratios = append(our, x), append(their, y), append(ratios, x/y)
-	}
-	b.ReportMetric(0, "ns/op")
-	for unit, values := range map[string][]float64{ours.name + "/s": our, baseline.name + "/s": their, "ratio": ratios} {
-		slices.Sort(values)
-		b.ReportMetric(values[len(values)/2], unit)
 	}
 }
 
@@ -112,7 +89,10 @@ func start(b *testing.B, runners ...consumer.Runnable) (stop func()) {
 	ctx, cancel := context.WithCancel(b.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- consumer.RunAll(ctx, runners...) }()
-	return func() { cancel(); must(b, <-ended) }
+	return func() {
+		cancel()
+		must(b, <-ended)
+	}
 }
 
 // rate waits until n events are confirmed.
