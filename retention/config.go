@@ -49,7 +49,8 @@ type Config struct {
 	KeepTimeline time.Duration
 
 	// Interval is how long Run waits after any cleaner's pass before it starts the next. Each pass reads every
-	// table in full. Zero means 1 hour.
+	// table in full. Zero means 1 hour. After two days without a pass, "ackafter status" warns and
+	// "ackafter check" fails, whatever Interval is.
 	Interval time.Duration
 
 	// Hours are the hours of the day, 0 to 23, in which Run may delete. An unfinished pass stops when they

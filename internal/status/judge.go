@@ -84,8 +84,10 @@ const (
 	retriesOverdue  = 15 * time.Minute
 	pauseWarning    = time.Hour
 	stepsWarning    = 15 * time.Minute
-	retentionIdle   = 48 * time.Hour
 )
+
+// MaxCleanerIdle is how long retention may go without a cleaner's pass before that is reported.
+const MaxCleanerIdle = 48 * time.Hour
 
 // judge sets Findings, OK and the level of each subscriber.
 func (s *Status) judge() {
@@ -147,7 +149,7 @@ func (s *Status) judgeRetention() {
 		s.Findings = append(s.Findings, Finding{Level: Warning, Code: RetentionIdle, Subject: "retention", Text: text, Advice: advice})
 	}
 	r := s.Retention
-	if r.expires() && !r.CleanedAt.IsZero() && s.At.Sub(r.CleanedAt) >= retentionIdle {
+	if r.expires() && !r.CleanedAt.IsZero() && s.At.Sub(r.CleanedAt) >= MaxCleanerIdle {
 		add("no cleaner has run for "+s.Age(r.CleanedAt), "Start one, or run `ackafter retention run`.")
 	}
 	i := slices.IndexFunc(r.Cleaners, func(w Worker) bool { return w.Presence == Alive && w.Reason != "" })
