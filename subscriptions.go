@@ -4,17 +4,12 @@ import (
 	"fmt"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/validate"
+	"github.com/ackafter/ackafter/internal/unwrap"
 )
 
 // subscriptionLister is a source that can say what it reads.
 type subscriptionLister interface {
 	Subscriptions() []string
-}
-
-// sourceWrapper is described at consumer.Source.
-type sourceWrapper interface {
-	Unwrap() consumer.Source
 }
 
 // checkSubscriptions returns an error if two consumers compete for the same messages. Each would get
@@ -33,22 +28,9 @@ func checkSubscriptions(consumers []Consumer) error {
 	return nil
 }
 
-// maxWrappers ends the search if a wrapper's Unwrap leads back to it.
-const maxWrappers = 100
-
 func subscriptionsOf(source consumer.Source) []string {
-	for range maxWrappers {
-		if validate.IsNil(source) {
-			break
-		}
-		if lister, ok := source.(subscriptionLister); ok {
-			return lister.Subscriptions()
-		}
-		wrapper, ok := source.(sourceWrapper)
-		if !ok {
-			break
-		}
-		source = wrapper.Unwrap()
+	if lister, ok := unwrap.Find[subscriptionLister](source); ok {
+		return lister.Subscriptions()
 	}
 	return nil
 }

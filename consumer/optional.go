@@ -2,9 +2,8 @@ package consumer
 
 import (
 	"context"
-	"iter"
 
-	"github.com/ackafter/ackafter/internal/validate"
+	"github.com/ackafter/ackafter/internal/unwrap"
 )
 
 // optional returns the outermost source in the chain of s that is a T. It follows methods
@@ -14,37 +13,7 @@ import (
 // There is no such lookup for an Inbox: finding an inner SessionInbox would bypass the wrapper's
 // Process.
 func optional[T any](s Source) (found T, ok bool) {
-	for inner := range chain(s) {
-		if found, ok := inner.(T); ok {
-			return found, true
-		}
-	}
-	return found, false
-}
-
-// chain yields s and the sources that it wraps, from the outside in. It ends before a nil source.
-func chain(s Source) iter.Seq[Source] {
-	return func(yield func(Source) bool) {
-		inner := s
-		for range maxWrappers {
-			if validate.IsNil(inner) || !yield(inner) {
-				return
-			}
-			wrapper, wraps := inner.(sourceWrapper)
-			if !wraps {
-				return
-			}
-			inner = wrapper.Unwrap()
-		}
-	}
-}
-
-// maxWrappers ends the search in a chain of wrappers that has a cycle.
-const maxWrappers = 100
-
-// sourceWrapper is a Source that adds behavior to another one.
-type sourceWrapper interface {
-	Unwrap() Source
+	return unwrap.Find[T](s)
 }
 
 // The optional interfaces below are not exported, because only this module implements them.

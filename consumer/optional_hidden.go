@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/ackafter/ackafter/internal/unwrap"
 )
 
 // capability is an optional interface, and what the runner does with it.
@@ -53,14 +55,14 @@ func warnOfWrappers[Tx any](cfg *Config[Tx], warn func(problem string)) {
 
 // innermost returns the last source that Unwrap leads to.
 func innermost(s Source) Source {
-	for inner := range chain(s) {
+	for inner := range unwrap.Chain(s) {
 		s = inner
 	}
 	return s
 }
 
 func chainImplements(s Source, iface reflect.Type) bool {
-	for inner := range chain(s) {
+	for inner := range unwrap.Chain(s) {
 		if reflect.TypeOf(inner).Implements(iface) {
 			return true
 		}

@@ -91,7 +91,7 @@ var consumerMutants = []mutant{
 		"|| s.cfg.SetAsideUnidentified", "|| true", "./brokers/push", "RejectsAMessageWithoutAnID"},
 	{"push settles the messages of a closed stream", "brokers/push/queue.go",
 		"it.call.done(it.index, err)", "it.call.done(it.index, nil)", "./brokers/push", "ShutdownSettles"},
-	{"wrapper: Unwrap is not followed", "consumer/optional.go",
+	{"wrapper: Unwrap is not followed", "internal/unwrap/unwrap.go",
 		"if !wraps {", "if wraps || !wraps {", "./consumer", "WrappedSourceKeeps"},
 	{"wrapper: a wrapped Mux skips messages without a type", "consumer/mux.go",
 		"return maySkipUntyped(ctx)", "return true", "./consumer", "MuxNeverSkips"},
