@@ -3,7 +3,8 @@
 //	make mutants
 //	make mutants MUTANTS='ack|commit'
 //
-// Mutations are applied to a copy of the working tree. A mutant that does not compile is an error.
+// Mutations are applied to a copy of the working tree. A mutant that does not compile is an error,
+// and so is a test that fails without the mutation too.
 package main
 
 import (
@@ -24,7 +25,7 @@ import (
 	"time"
 )
 
-// timeout limits building and testing one mutant.
+// timeout limits each build and each run of tests.
 const timeout = 4 * time.Minute
 
 // parallelism exceeds a small machine's CPU count because many mutants cause a test to wait.
@@ -105,8 +106,29 @@ type mutant struct {
 	tests    string // as for go test -run
 }
 
-// try applies the mutation and returns the name of the first failing test.
+// try returns the name of the first test that fails with the mutation. It returns an error if there is
+// none, or if that test also fails without the mutation, as it would when a server is broken.
 func (m mutant) try(ctx context.Context, tree string) (by string, err error) {
+	by, err = m.testMutated(ctx, tree)
+	if err != nil {
+		return "", err
+	}
+	if out, err := m.test(ctx, tree, m.narrowedTo(by)); err != nil {
+		return "", fmt.Errorf("the tests also fail without the mutation: %w: %.1000s", err, out)
+	}
+	return by, nil
+}
+
+// narrowedTo returns a pattern for go test -run that repeats the failure, and as little else as possible.
+func (m mutant) narrowedTo(failure string) string {
+	if !strings.HasPrefix(failure, "Test") || strings.Contains(m.tests, "/") {
+		return m.tests
+	}
+	return "^" + failure + "$"
+}
+
+// testMutated applies the mutation, runs the tests, and restores the file.
+func (m mutant) testMutated(ctx context.Context, tree string) (by string, err error) {
 	path := filepath.Join(tree, m.file)
 	code, err := os.ReadFile(path)
 	if err != nil {
@@ -120,26 +142,39 @@ func (m mutant) try(ctx context.Context, tree string) (by string, err error) {
 	}
 	defer func() { err = errors.Join(err, os.WriteFile(path, code, 0o644)) }()
 
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	// Build the mutated package first. If only a test's subprocess imports it, a compile error
 	// would otherwise look like a failing test.
 	if filepath.Ext(path) == ".go" {
-		build := exec.CommandContext(ctx, "go", "list", "-C", filepath.Dir(path), "-export", ".")
-		if out, err := build.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("it does not compile: %w: %.300s", err, out)
+		if err := compile(ctx, filepath.Dir(path)); err != nil {
+			return "", err
 		}
 	}
+	return firstFailure(m.test(ctx, tree, m.tests))
+}
+
+func compile(ctx context.Context, dir string) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, "go", "list", "-C", dir, "-export", ".").CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("it does not compile: %w: %.300s", err, out)
+	}
+	return nil
+}
+
+// test runs the tests of the mutant's package that match pattern, and returns their output.
+func (m mutant) test(ctx context.Context, tree, pattern string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	pkg := m.pkg
 	dir := tree
 	if module, ok := strings.CutPrefix(pkg, "module "); ok {
 		pkg = "."
 		dir = filepath.Join(tree, module)
 	}
-	cmd := exec.CommandContext(ctx, "go", "test", "-count=1", "-failfast", "-vet=off", "-ldflags=-s", "-timeout", "90s", "-run", m.tests, pkg)
+	cmd := exec.CommandContext(ctx, "go", "test", "-count=1", "-failfast", "-vet=off", "-ldflags=-s", "-timeout", "90s", "-run", pattern, pkg)
 	cmd.Dir = dir
-	out, err := cmd.CombinedOutput()
-	return firstFailure(out, err)
+	return cmd.CombinedOutput()
 }
 
 // firstFailure names the test that failed in the output of go test.

@@ -8,20 +8,37 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestCompileErrorDoesNotCountAsCaught(t *testing.T) {
-	t.Parallel()
+// newTree returns a module in which TestN requires lib.N to be 1, and TestBroken always fails.
+func newTree(t *testing.T) string {
 	tree := t.TempDir()
 	require.NoError(t, os.CopyFS(tree, fstest.MapFS{
 		"go.mod":     {Data: []byte("module m")},
 		"lib/lib.go": {Data: []byte("package lib; const N = 1")},
-		"m_test.go":  {Data: []byte(`package m; import "testing"; func TestFails(t *testing.T) { t.Fail() }`)},
+		"m_test.go": {Data: []byte(`package m; import ("testing"; "m/lib")
+func TestN(t *testing.T) { if lib.N != 1 { t.Fail() } }
+func TestBroken(t *testing.T) { t.Fail() }`)},
 	}))
-	m := mutant{file: "lib/lib.go", old: "1", new: "undefined", pkg: ".", tests: "Fails"}
-	_, err := m.try(t.Context(), tree)
-	require.ErrorContains(t, err, "does not compile")
+	return tree
+}
 
-	m.new = "2"
-	by, err := m.try(t.Context(), tree)
+func TestFailureThatTheMutationCausesCountsAsCaught(t *testing.T) {
+	t.Parallel()
+	m := mutant{file: "lib/lib.go", old: "1", new: "2", pkg: ".", tests: "TestN"}
+	by, err := m.try(t.Context(), newTree(t))
 	require.NoError(t, err)
-	require.Equal(t, "TestFails", by)
+	require.Equal(t, "TestN", by)
+}
+
+func TestCompileErrorDoesNotCountAsCaught(t *testing.T) {
+	t.Parallel()
+	m := mutant{file: "lib/lib.go", old: "1", new: "undefined", pkg: ".", tests: "TestN"}
+	_, err := m.try(t.Context(), newTree(t))
+	require.ErrorContains(t, err, "does not compile")
+}
+
+func TestBrokenTestDoesNotCountAsCaught(t *testing.T) {
+	t.Parallel()
+	m := mutant{file: "lib/lib.go", old: "1", new: "2", pkg: ".", tests: "Broken"}
+	_, err := m.try(t.Context(), newTree(t))
+	require.ErrorContains(t, err, "also fail without the mutation")
 }
