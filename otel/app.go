@@ -75,7 +75,8 @@ func unregisterer(registration metric.Registration, err error) (func(), error) {
 
 // lagSource returns the source that reports its lag, which source may wrap, or nil if there is none.
 func lagSource(source consumer.Source) consumer.Source {
-	for {
+	const maxWrappers = 100 // ends the search in a chain that has a cycle
+	for range maxWrappers {
 		switch s := source.(type) {
 		case interface {
 			ReportLag(func(topic string, partition int, lag int64))
@@ -87,4 +88,5 @@ func lagSource(source consumer.Source) consumer.Source {
 			return nil
 		}
 	}
+	return nil
 }
