@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
-	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"slices"
 	"strconv"
@@ -43,30 +40,27 @@ type drainSession struct {
 	touched map[string][]byte // keys whose next message Close unblocks
 }
 
-// drainBatch is the messages of one transaction.
-type drainBatch struct {
-	chains []*chain
-	ids    []string
-	xid    string
-	loaded map[string]consumer.Failure
-	err    error // from decoding a row
-}
-
 // drain returns a session with a batch from the backlog, or nil if the next retry needs a lease.
 // The lease then reports any error that prevented the batch.
 func (in *Inbox) drain(ctx context.Context, subscriber string, request *drainRequest) *drainSession {
 	if request == nil {
 		return nil
 	}
+	// The previous call may have left a session that already holds the next batch.
 	if s, ok := request.Next.(*drainSession); ok && s.in == in && s.subscriber == subscriber {
 		request.Next = nil
 		return s
 	}
 	plan := &in.stateOf(subscriber).plan
-	if request.Limit == 0 || request.Next != nil || (plan.size() == 0 && plan.successes.Load() < drainThreshold) {
+	if request.Limit == 0 || request.Next != nil || !plan.backlogLikely() {
 		return nil
 	}
-	s := &drainSession{retrySession: &retrySession{session: in.newSession(subscriber)}, request: request, plan: plan, touched: map[string][]byte{}}
+	s := &drainSession{
+		retrySession: &retrySession{session: in.newSession(subscriber)},
+		request:      request,
+		plan:         plan,
+		touched:      map[string][]byte{},
+	}
 	if s.layout.Remote && !s.layout.Citus { // a view or a foreign table has no xmax
 		return nil
 	}
@@ -131,37 +125,21 @@ func (s *drainSession) list(ctx context.Context) error {
 	if s.plan.size() > 0 {
 		return nil
 	}
-	var chains []*chain
-	var ended bool // the last chain has met a row that is not ready
-	var leases int64
+	var found searchResult
 	p := pipeline.New()
 	p.Add(useIndexesSQL + ", pg_catalog.set_config('enable_bitmapscan', 'off', true), pg_catalog.set_config('jit', 'off', true)")
 	query := p.Add(s.in.backlog.list, s.subscriber, strconv.FormatBool(s.request.KeepOrder), pausedTopics(ctx), s.state.due.reservedKeys(), s.plan.trusted())
 	query.Unprepared = true // the best plan depends on the size of the table
-	query.OnRow = func(values [][]byte) {
-		key := string(values[0])
-		state := string(values[5])
-		if key == "" || len(chains) == 0 || chains[len(chains)-1].key != key {
-			chains = append(chains, &chain{key: key})
-			ended = false
-			if state == rowLeased {
-				leases++
-			}
-		}
-		ended = ended || state != rowReady
-		if c := chains[len(chains)-1]; !ended {
-			c.rows = append(c.rows, plannedRow{id: string(values[1]), topic: string(values[2]),
-				size: int(binary.BigEndian.Uint32(values[3])), single: isTrue(values[4])})
-		}
-	}
+	query.OnRow = found.addRow
 	if err := s.send(ctx, p); err != nil {
 		return err
 	}
-	s.plan.add(chains, false)
-	s.plan.leases.Store(leases)
+	s.plan.add(found.chains, false)
+	s.plan.leases.Store(found.leases)
 	return nil
 }
 
+// pausedTopics returns the topics that the runner has paused, in the form in which they are stored.
 func pausedTopics(ctx context.Context) []string {
 	topics := []string{} // not a null array
 	for _, topic := range consumer.PausedTopics(ctx) {
@@ -172,39 +150,21 @@ func pausedTopics(ctx context.Context) []string {
 
 // nextBatch selects messages from the session's own chains and then from the plan. It returns nil if there are none.
 func (s *drainSession) nextBatch(ctx context.Context) *drainBatch {
-	limit := s.batchLimit()
 	paused := pausedTopics(ctx)
-	b := new(drainBatch)
-	keys, size := 0, 0
-	full := func() bool { return len(b.ids) >= limit || size >= maxDrainBytes }
-	for !full() && keys < maxKeyLocks {
+	b := &drainBatch{limit: s.batchLimit()}
+	for !b.full() && b.keys < maxKeyLocks {
 		c := s.nextChain()
 		if c == nil {
 			break
 		}
 		c.rows = beforePaused(c.rows, paused)
-		for _, r := range c.rows {
-			if full() || (r.single && len(b.ids) > 0) {
-				break
-			}
-			if r.single {
-				limit = 1
-			}
-			b.ids = append(b.ids, r.id)
-			size += r.size
-			c.taken++
-		}
-		switch {
-		case len(c.rows) == 0:
+		if len(c.rows) == 0 {
 			s.state.due.release(c.key)
-		case c.taken == 0:
+			continue
+		}
+		if !b.take(c) {
 			s.rest = append(s.rest, c)
 			return b
-		case c.key != "":
-			keys++
-			fallthrough
-		default:
-			b.chains = append(b.chains, c)
 		}
 	}
 	if len(b.ids) == 0 {
@@ -233,6 +193,7 @@ func beforePaused(rows []plannedRow, paused []string) []plannedRow {
 	return rows
 }
 
+// nextChain returns a chain whose key the session has reserved, or nil if none is left.
 func (s *drainSession) nextChain() *chain {
 	if len(s.rest) == 0 {
 		return s.plan.pop(&s.state.due)
@@ -286,16 +247,6 @@ func (s *drainSession) accept(ctx context.Context, b *drainBatch, err error) {
 		s.plan.trust(b.xid)
 	}
 	s.releaseKeys(whole)
-}
-
-// has reports whether the message was loaded, and still has the key with the given hash.
-func (b *drainBatch) has(id, key string) bool {
-	f, ok := b.loaded[id]
-	if !ok || len(f.Message.Key) == 0 {
-		return ok && key == ""
-	}
-	sum := sha256.Sum256(f.Message.Key)
-	return hex.EncodeToString(sum[:]) == key
 }
 
 func (s *drainSession) releaseKeys(chains []*chain) {

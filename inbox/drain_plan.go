@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"encoding/binary"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -20,6 +21,39 @@ type chain struct {
 	key   string // a hash; empty without a key
 	rows  []plannedRow
 	taken int // how many of rows are in the open transaction
+}
+
+// searchResult builds chains from the rows of a search for a backlog, which is ordered by key and sequence.
+type searchResult struct {
+	chains []*chain
+	leases int64 // chains whose first message needs a retry under a lease
+	ended  bool  // the last chain has met a row that is not ready, which its later rows must not overtake
+}
+
+func (r *searchResult) addRow(values [][]byte) {
+	key := string(values[0])
+	row := plannedRow{
+		id:     string(values[1]),
+		topic:  string(values[2]),
+		size:   int(binary.BigEndian.Uint32(values[3])),
+		single: isTrue(values[4]),
+	}
+	state := string(values[5])
+
+	if key == "" || len(r.chains) == 0 || r.chains[len(r.chains)-1].key != key {
+		r.chains = append(r.chains, &chain{key: key})
+		r.ended = false
+		if state == rowLeased {
+			r.leases++
+		}
+	}
+	if state != rowReady {
+		r.ended = true
+	}
+	if !r.ended {
+		last := r.chains[len(r.chains)-1]
+		last.rows = append(last.rows, row)
+	}
 }
 
 // drainPlan lists a part of a subscriber's backlog, so that one search serves many transactions. Other
@@ -44,6 +78,11 @@ const (
 // expectBacklog makes the next retry search for a backlog. An idle poller resets the count of successes,
 // and each lease until the threshold would cost as much as five messages of a drain.
 func (p *drainPlan) expectBacklog() { p.successes.Store(drainThreshold) }
+
+// backlogLikely reports whether the plan has messages, or enough retries have succeeded to justify a search.
+func (p *drainPlan) backlogLikely() bool {
+	return p.size() > 0 || p.successes.Load() >= drainThreshold
+}
 
 func (p *drainPlan) size() int {
 	p.mu.Lock()
