@@ -42,7 +42,7 @@ test: $(services) $(bounded) ## Run the tests with the race detector, and list a
 	ACKAFTER_FSYNC=off $(bounded) $(services) -install $(test_packages) run -- go run ./internal/cmd/suite -race -count=1 $(TEST_FLAGS)
 
 .PHONY: test-full
-test-full: ## Run every test variant at full size
+test-full: ## Also run the slow tests, and every variant at full size
 	ACKAFTER_FULL=1 $(MAKE) test
 
 .PHONY: test-short

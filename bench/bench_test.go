@@ -24,36 +24,20 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Each case must pass the audit with a small number of messages. A usual run tries each with one broker.
+// Each case must pass the audit with a small number of messages.
 func TestContests(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	servers.RequireShared(t, "DATABASE_URL")
-	tried := map[string]bool{}
 	for _, h := range slices.Backward(selectHeats(options{rounds: turns.MinRounds, scale: 0.02})) {
 		h.Spare = 10
-		if !testmain.Full() {
-			h.Cases = slices.DeleteFunc(h.Cases, func(c benchCase) bool { return tried[c.Name] || !usuallyTried(c) })
-		}
 		for i, c := range h.Cases {
-			tried[c.Name] = true
 			h.Cases[i].OldRows = min(c.OldRows, 1000)
 		}
-		if len(h.Cases) > 0 {
-			t.Run(h.String(), func(t *testing.T) {
-				t.Parallel()
-				testHeat(t, h)
-			})
-		}
+		t.Run(h.String(), func(t *testing.T) {
+			t.Parallel()
+			testHeat(t, h)
+		})
 	}
-}
-
-// usuallyTried selects a broker and a number of workers for one case of each kind, handler and workload.
-func usuallyTried(c benchCase) bool {
-	return slices.Contains(map[string][]string{
-		"rabbitmq ×1": {"app-queued", "watermill-1ms", "duplicates-only", "failing-1", "refused-1", "queueone", "latency-100"},
-		"rabbitmq ×4": {"hand", "group-ceiling", "maxbatch-100"},
-		"kafka ×1":    {"rewind-1", "no-heartbeats-1", "hot-key-1ms", "behind-1ms", "retried-1ms", "uuidv7-old-10m", "ackafter-workers", "river-tuned", "dbos-tuned"},
-		"kafka ×4":    {"watermill", "queued-ceiling", "batchhandler"},
-	}[fmt.Sprintf("%s ×%d", c.Broker, c.Workers)], c.Name)
 }
 
 func testHeat(t *testing.T, h heat) {

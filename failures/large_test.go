@@ -22,6 +22,7 @@ const large = 100_000
 // With 100,000 messages, no selective call scans the whole table. The test explains the statements
 // that were really sent, with their arguments. Run it with -v to see the timings.
 func TestOneHundredThousand(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	b := newFixture(t, failures.Config{})
 	b.MustExec(t, "alter table %s.failed_messages set (autovacuum_enabled = false)") // it would change plans halfway
 	b.fill(large)
@@ -68,11 +69,7 @@ func TestOneHundredThousand(t *testing.T) {
 		}
 		t.Logf("%-38s %v", c.name, took.Round(100*time.Microsecond))
 	}
-	if testmain.Full() {
-		b.logFullScans()
-	} else {
-		b.MustExec(t, "update %s.failed_messages set next_attempt_at = now() where subscriber_id = 's1'")
-	}
+	b.logFullScans()
 	// Check the generic plan that a prepared statement may get, with every message due.
 	b.MustExec(t, "analyze %s.failed_messages")
 	b.seen.queries = nil
@@ -122,7 +119,7 @@ func (b *fixture) logFullScans() {
 // middle returns a cursor halfway through the list.
 func (b *fixture) middle() (c failures.Cursor) {
 	b.t.Helper()
-	for range testmain.Size(2, large/2/failures.MaxLimit) {
+	for range large / 2 / failures.MaxLimit {
 		page, err := b.List(b.ctx, failures.Filter{}, failures.ListOptions{Limit: failures.MaxLimit, After: c})
 		require.NoError(b.t, err)
 		c = page.Next

@@ -20,6 +20,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // recoveryFixture is a runner with KeepOrder that counts its round trips. Messages have the IDs 0, 1, 2 and so on.
@@ -97,10 +98,12 @@ const overhead = 300
 // Guarantee: C5.
 func TestRecoveryRoundTrips(t *testing.T) {
 	t.Parallel()
+	batched := testmain.Size(1500, 3000)
+	single := testmain.Size(300, 400)
 	for _, c := range []struct {
 		maxBatch, n, keys int
 		perMessage        float64
-	}{{100, 3000, 1, 0.04}, {100, 3000, 3000, 0.04}, {1, 400, 1, 2}, {1, 400, 50, 1.1}} {
+	}{{100, batched, 1, 0.04}, {100, batched, batched, 0.04}, {1, single, 1, 2}, {1, single, 50, 1.1}} {
 		limit := overhead + int64(c.perMessage*float64(c.n))
 		name := fmt.Sprintf("MaxBatch=%d,keys=%d", c.maxBatch, c.keys)
 		t.Run("new,"+name, func(t *testing.T) {

@@ -18,7 +18,7 @@ func TestMain(m *testing.M) {
 
 // Guarantee: I6.
 func TestContract(t *testing.T) {
-	for _, partitions := range []int{1, 3} {
+	for _, partitions := range testmain.Size([]int{3}, []int{1, 3}) {
 		t.Run(fmt.Sprintf("%d partitions", partitions), func(t *testing.T) {
 			brokers := kafkatest.Brokers(t)
 			brokertest.Run(t, func(t *testing.T) brokertest.Harness {

@@ -16,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // The client does not stop this goroutine when Receive returns.
@@ -31,6 +32,7 @@ func TestContract(t *testing.T) {
 		return // pstest delivers one message of a key at a time, and the suite holds several
 	}
 	t.Run("ordered", func(t *testing.T) {
+		testmain.SkipUnlessFull(t)
 		brokertest.Run(t, func(t *testing.T) brokertest.Harness {
 			h := newHarness(t, true)
 			if slices.Contains(redeliverSeveralOfAKey, strings.ReplaceAll(path.Base(t.Name()), "_", " ")) {

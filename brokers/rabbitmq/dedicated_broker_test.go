@@ -22,6 +22,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/porttest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // definitions has one user who may do everything, and one who may do nothing.
@@ -50,6 +51,7 @@ func TestPrivateBroker(t *testing.T) {
 	// A broker that is killed may forget a queue that was declared shortly
 	// before, with what is in it.
 	t.Run("crash", func(t *testing.T) {
+		testmain.SkipUnlessFull(t) // test/e2e also kills a broker
 		b.testRestart(t, b.server.Kill, false)
 	})
 }

@@ -27,6 +27,9 @@ func TestContract(t *testing.T) {
 	address(t) // starts the emulator before the check for leaked goroutines
 	for kind, suffix := range kinds {
 		t.Run(kind, func(t *testing.T) {
+			if !isFIFO(suffix) {
+				testmain.SkipUnlessFull(t)
+			}
 			brokertest.Run(t, func(t *testing.T) brokertest.Harness {
 				q := newQueue(t, suffix)
 				return brokertest.Harness{

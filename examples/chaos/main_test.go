@@ -67,6 +67,7 @@ func TestInAnApp(t *testing.T) {
 }
 
 func TestOverKafka(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	t.Parallel()
 	kafkatest.Brokers(t)
 	code, last, all := drillFor(t, "-broker", "kafka", "-messages", "300", "-kills", "2", "-producer-duplicates", "10%")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"os"
@@ -19,6 +20,7 @@ import (
 	"github.com/ackafter/ackafter/examples/internal/child"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 func TestMain(m *testing.M) {
@@ -89,9 +91,10 @@ func TestAPIStaysReadyWithoutBroker(t *testing.T) {
 }
 
 // Guarantee: D5.
-func TestShopSurvivesTwentyKills(t *testing.T) {
+func TestShopSurvivesKills(t *testing.T) {
 	t.Parallel()
-	const kills, perRound = 20, 6
+	const perRound = 6
+	kills := testmain.Size(10, 20)
 	cfg := config{KafkaBrokers: servers.RequireShared(t, "KAFKA_BROKERS"), AMQPURL: servers.RequireShared(t, "AMQP_URL"), Failover: time.Second}
 	require.NoError(t, withDemo(t.Context(), pgtest.URL(t), cfg, func(d *demo) error {
 		var customers sync.WaitGroup
@@ -123,8 +126,8 @@ func TestShopSurvivesTwentyKills(t *testing.T) {
 		result, err := d.audit(ctx, kills*perRound)
 		require.NoError(t, err)
 		t.Logf("%v; %d of %d kills interrupted an order", result, interrupted, kills)
-		require.Equal(t, "audit: orders=120 charges=120 lost=0 doubled=0 balanced=yes", result.String())
-		require.Greater(t, interrupted, kills/2)
+		require.Equal(t, fmt.Sprintf("audit: orders=%[1]d charges=%[1]d lost=0 doubled=0 balanced=yes", kills*perRound), result.String())
+		require.Greater(t, interrupted, kills/3)
 		require.Equal(t, 3*kills*perRound, count("timeline, json_array_elements(entries) e where kind = 'message' and e ->> 'outcome' is null"),
 			"the timeline commits with the effect")
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -69,11 +70,19 @@ func (s *receivers) count() int {
 func TestKilledDispatchersSendEveryWebhookInOrder(t *testing.T) {
 	t.Parallel()
 	pgtest.URL(t)
-	old, current := build(t, unpack(t, "223855f"), "./testdata/sender"), build(t, ".", "./testdata/sender")
-	t.Run("this release", func(t *testing.T) { killDispatchers(t, current, current) })
-	t.Run("beside 223855f", func(t *testing.T) { killDispatchers(t, current, old) })
-	third := build(t, unpack(t, "f02a3a1"), "./testdata/sender")
-	t.Run("beside f02a3a1", func(t *testing.T) { killDispatchers(t, current, third) })
+	current := build(t, ".", "./testdata/sender")
+	t.Run("this release", func(t *testing.T) {
+		testmain.SkipUnlessFull(t) // the cases below also kill it
+		killDispatchers(t, current, current)
+	})
+	for _, release := range []string{"223855f", "f02a3a1"} {
+		t.Run("beside "+release, func(t *testing.T) {
+			if release == "223855f" {
+				testmain.SkipUnlessFull(t)
+			}
+			killDispatchers(t, current, build(t, unpack(t, release), "./testdata/sender"))
+		})
+	}
 }
 
 func killDispatchers(t *testing.T, programs ...string) {

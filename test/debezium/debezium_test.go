@@ -23,6 +23,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/webhook"
 )
@@ -30,6 +31,7 @@ import (
 const version = "3.7.1.Final"
 
 func TestDebeziumRoutesTheOutbox(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	topic := kafkatest.New(t, kafkatest.Brokers(t), 1)
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()

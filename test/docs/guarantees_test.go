@@ -20,18 +20,20 @@ func TestEveryGuaranteeHasATest(t *testing.T) {
 	require.NotEmpty(t, stated)
 
 	tested := map[string]bool{}
-	comment := regexp.MustCompile(`(?m)^// Guarantee: (.*?)\.?\n(func Test)?`)
+	comment := regexp.MustCompile(`(?m)^// Guarantee: (.*?)\.?\n(func Test.*\n)?(\ttestmain\.SkipUnlessFull)?`)
 	for path, text := range files(t, "_test.go") {
 		for _, m := range comment.FindAllStringSubmatch(text, -1) {
 			assert.NotEmpty(t, m[2], "%s: the comment for %s must be directly above a test", path, m[1])
 			for id := range strings.SplitSeq(m[1], ", ") {
 				assert.True(t, stated[id], "%s names the guarantee %s, which docs/guarantees.md does not state", path, id)
-				tested[id] = true
+				if leftToFull := m[3] != ""; !leftToFull {
+					tested[id] = true
+				}
 			}
 		}
 	}
 	for id := range stated {
-		assert.True(t, tested[id], "no test has the comment \"Guarantee: %s.\"", id)
+		assert.True(t, tested[id], "no test that make test runs has the comment \"Guarantee: %s.\"", id)
 	}
 }
 

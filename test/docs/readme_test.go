@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // The third payment comes from the program of the outbox's page.
@@ -26,6 +27,7 @@ func TestREADMEProgramAppliesPaymentsOnce(t *testing.T) {
 }
 
 func TestProgramWithoutTheAppAppliesPaymentsOnce(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	t.Parallel()
 	requireWorkerAppliesPaymentsOnce(t, firstProgram(t, "docs/packages.md"))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // The tutorial's program and its psql and ackafter commands have the results that the page describes.
@@ -76,6 +77,7 @@ func finalTutorialProgram(t *testing.T) string {
 }
 
 func TestTutorialWithABroker(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	t.Parallel()
 	database := exampletest.Database(t, pgtest.URL(t))
 	db := pgtest.DB{Pool: pgtest.Pool(t, database)}

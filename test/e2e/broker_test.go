@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // Guarantee: I7.
@@ -34,7 +35,9 @@ func TestRabbitMQStoppedAndKilled(t *testing.T) {
 	})
 	k := fx.start(p)
 	var sent []string
-	for name, end := range map[string]func(context.Context) error{"stopped": s.Stop, "killed": s.Kill} {
+	ends := map[string]func(context.Context) error{"stopped": s.Stop, "killed": s.Kill}
+	for _, name := range testmain.Size([]string{"killed"}, []string{"stopped", "killed"}) {
+		end := ends[name]
 		before := len(sent)
 		batch := ids(name, 500)
 		fx.q.send(batch...)

@@ -71,6 +71,7 @@ func TestSoak(t *testing.T) {
 
 // The control: without an inbox, the audit must find defects.
 func TestSoakWithoutInbox(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	t.Parallel()
 	r := runSoak(t, sharedCluster(t), plan{load: 5 * time.Second, perSecond: 100, kills: 2, noInbox: true}, t.TempDir())
 	for _, l := range r.Lanes {

@@ -7,7 +7,7 @@
 //
 // Tests mostly wait for servers, so it runs more of them at once than go test would on a small
 // machine, slowest first. It ends with a list of skipped tests by reason. With CI=true and without
-// -short, a skipped test is a failure.
+// -short, a skipped test is a failure, unless it is left to make test-full.
 package main
 
 import (

@@ -37,7 +37,7 @@ func packages(ctx context.Context, root string) ([]string, error) {
 	// schema invalidates the cached plans of every connection.
 	first := []string{
 		"test/e2e", "brokers/kafka", "brokers/rabbitmq", "test/interop/kfake", "consumer", "cmd/ackafter/internal/doctor",
-		"inbox", "test/docs", "bench", "test/soak", "internal/testutil/servers",
+		"inbox", "test/docs", "test/compat", "test/soak", "test/recovery", "test/interop/browser", "otel", "workers",
 	}
 	slices.Reverse(first)
 	slices.SortStableFunc(dirs, func(a, b string) int { return slices.Index(first, b) - slices.Index(first, a) })

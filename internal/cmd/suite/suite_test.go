@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 func TestSummaryPrintsOnlyFailures(t *testing.T) {
@@ -50,6 +52,17 @@ func TestSummaryGroupsSkipsByReason(t *testing.T) {
 	}
 	require.True(t, sum.close())
 	require.Contains(t, out.String(), "SKIPPED: install x\n\t3 in p, q\n")
+}
+
+func TestSummaryAllowsTestsThatAreLeftToTheFullRun(t *testing.T) {
+	t.Parallel()
+	const skip = `{"Action":"output","Test":"TestA","Output":"    a_test.go:7: ` + testmain.LeftToFull + `\n"}
+{"Action":"skip","Test":"TestA"}`
+	var out strings.Builder
+	sum := summary{out: &out, noSkips: true}
+	sum.add(result{dir: "p", events: []byte(skip)})
+	require.True(t, sum.close())
+	require.Contains(t, out.String(), "1 slow tests are left to make test-full\n")
 }
 
 func TestPackagesOfAllModulesAreFound(t *testing.T) {

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // summary prints and counts results. add is safe for concurrent use.
@@ -24,6 +26,7 @@ type summary struct {
 
 	mu                      sync.Mutex
 	passed, failed, skipped int
+	leftToFull              int // not counted as skipped
 	failedPackages          []string
 	skips                   map[string][]string // by reason, the package of each skipped test
 }
@@ -47,6 +50,9 @@ func (s *summary) add(r result) {
 			}
 		case e.Action == "pass":
 			s.passed++
+			quiet[e.Test] = true
+		case e.Action == "skip" && lastLog[e.Test] == testmain.LeftToFull:
+			s.leftToFull++
 			quiet[e.Test] = true
 		case e.Action == "skip":
 			s.addSkip(r.dir, cmp.Or(lastLog[e.Test], "no reason given"))
@@ -97,6 +103,9 @@ func (s *summary) print(r result, events []event, quiet map[string]bool, ok bool
 // close prints the totals and reports whether the run passed.
 func (s *summary) close() bool {
 	s.printSkips()
+	if s.leftToFull > 0 {
+		fmt.Fprintf(s.out, "%d slow tests are left to make test-full\n", s.leftToFull)
+	}
 	if len(s.failedPackages) > 0 {
 		fmt.Fprintln(s.out, "FAIL:", strings.Join(s.failedPackages, " "))
 	}

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // result is the test outcome for one server version. Subtests are not counted.
@@ -48,9 +50,11 @@ func (r *result) goTest(ctx context.Context, packages []string, pattern string) 
 	return nil
 }
 
-// count tallies go test -json events and prints the output of failures. A skip counts as a failure.
+// count tallies go test -json events and prints the output of failures. A skip counts as a failure,
+// unless the test is left to make test-full.
 func (r *result) count(events []byte, w io.Writer) {
 	printed := map[string][]string{}
+	leftToFull := map[string]bool{} // by test or subtest
 	for line := range bytes.Lines(events) {
 		var e struct{ Action, Package, Test, Output string }
 		if json.Unmarshal(line, &e) != nil {
@@ -63,11 +67,17 @@ func (r *result) count(events []byte, w io.Writer) {
 			fmt.Fprint(w, e.Output)
 		case "output":
 			printed[name] = append(printed[name], e.Output)
+			if strings.Contains(e.Output, testmain.LeftToFull) {
+				leftToFull[e.Test] = true
+			}
 		case "pass":
 			if test != "" && !sub {
 				r.passed++
 			}
 		case "fail", "skip":
+			if leftToFull[e.Test] {
+				continue
+			}
 			fmt.Fprint(w, strings.Join(printed[name], ""))
 			delete(printed, name)
 			if !slices.Contains(r.failed, name) {

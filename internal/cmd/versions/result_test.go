@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 func TestAFailureReachesThePage(t *testing.T) {
@@ -22,7 +24,9 @@ func TestAFailureReachesThePage(t *testing.T) {
 {"Action":"output","Package":"x/p","Test":"TestB/sub","Output":"why"}
 {"Action":"fail","Package":"x/p","Test":"TestB/sub"}
 {"Action":"fail","Package":"x/p","Test":"TestB"}
-{"Action":"skip","Package":"x/p","Test":"TestC"}`), &printed)
+{"Action":"skip","Package":"x/p","Test":"TestC"}
+{"Action":"output","Package":"x/p","Test":"TestD/slow","Output":"`+testmain.LeftToFull+`"}
+{"Action":"skip","Package":"x/p","Test":"TestD/slow"}`), &printed)
 	require.False(t, r.ok())
 	require.Equal(t, "why", printed.String())
 

@@ -8,9 +8,12 @@ import (
 	"time"
 
 	"github.com/segmentio/kafka-go"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 func TestKafkaKeepsMessagesAndPort(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	needServers(t)
 	t.Parallel()
 	ctx := testContext(t)

@@ -10,9 +10,12 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 func TestRabbitMQKeepsMessagesAndPort(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	needServers(t)
 	t.Parallel()
 	ctx := testContext(t)

@@ -2,6 +2,7 @@ package testmain
 
 import (
 	"os"
+	"testing"
 )
 
 // Full reports whether ACKAFTER_FULL is set, as it is by make test-full.
@@ -19,4 +20,15 @@ func Size[T any](usual, full T) T {
 // otherwise one in rotation.
 func Variants[T any](nth int, all []T) []T {
 	return Size(all[nth%len(all):][:1], all)
+}
+
+// LeftToFull is the reason that [SkipUnlessFull] gives. It is the only skip that CI allows.
+const LeftToFull = "slow; make test-full runs it"
+
+// SkipUnlessFull leaves a slow test to a [Full] run. Every guarantee must keep a test that does not call it.
+func SkipUnlessFull(t *testing.T) {
+	t.Helper()
+	if !Full() {
+		t.Skip(LeftToFull)
+	}
 }

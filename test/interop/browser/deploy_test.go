@@ -19,9 +19,10 @@ type viewport struct {
 }
 
 func TestBadDeployInChromium(t *testing.T) {
+	testmain.SkipUnlessFull(t)
 	pgtest.URL(t)
 	browser := startBrowser(t)
-	for _, v := range testmain.Variants(0, []viewport{{"phone", "dark", 390, 800}, {"desktop", "light", 1280, 720}}) {
+	for _, v := range []viewport{{"phone", "dark", 390, 800}, {"desktop", "light", 1280, 720}} {
 		t.Run(v.name, func(t *testing.T) {
 			resolveBadDeploy(t, newTab(t, browser.MustPage().MustSetViewport(v.width, v.height, 1, false)), v)
 		})
