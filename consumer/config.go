@@ -376,7 +376,7 @@ func (c Config[Tx]) validateOrder(v *validate.Errors) {
 func (c Config[Tx]) validateHandler(v *validate.Errors) {
 	switch {
 	case validate.IsNil(c.Batch) && validate.IsNil(c.Handler):
-		v.Add("Handler", "is required, or Batch, and both are nil")
+		v.Add("Handler", "is required unless Batch is set, and both are nil")
 	case validate.IsNil(c.Batch):
 		v.Required("Handler", c.Handler)
 	default:

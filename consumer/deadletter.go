@@ -88,7 +88,7 @@ func (p *deadLetterPublisher) close(ctx context.Context) {
 		err = c.Close()
 	}()
 	if !syncutil.ClosedWithin(closed, p.timeout) {
-		p.log.warn(ctx, "abandoning the dead-letter publisher", fmt.Errorf("their Close did not return within %v (Config.AckTimeout)", p.timeout))
+		p.log.warn(ctx, "abandoning the dead-letter publisher", fmt.Errorf("its Close did not return within %v (Config.AckTimeout)", p.timeout))
 	} else if err != nil {
 		p.log.warn(ctx, "cannot close the dead-letter publisher", err)
 	}

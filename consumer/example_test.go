@@ -57,7 +57,7 @@ func ExampleNew() {
 	// Output:
 	// consumer.Config:
 	// Subscriber: is required; it names this subscription in processed_messages
-	// Handler: is required, or Batch, and both are nil
+	// Handler: is required unless Batch is set, and both are nil
 	// Workers: must not be negative
 }
 

@@ -186,7 +186,7 @@ func (p *retryPoller[Tx]) publishDeadLetter(ctx context.Context, a *retryAttempt
 		a.res = result{kind: resultCanceled, err: err}
 		return Undone
 	case errors.Is(err, ErrRefused):
-		p.log.warn(ctx, "the queue for dead letters has rejected a message, which stays in failed_messages", err)
+		p.log.warn(ctx, "the dead-letter queue has rejected a message, which stays in failed_messages", err)
 		return Stored
 	case errors.Is(err, ErrContention): // from remove
 		a.res = result{kind: resultContention, err: err}

@@ -21,13 +21,13 @@ var (
 	// the whole table is locked, for example by a migration.
 	ErrBusy = errors.New("failures: the message is being handled, or another session holds a lock")
 	// ErrCursor means that a cursor was not created by this package.
-	ErrCursor = errors.New("failures: not a cursor of this package")
+	ErrCursor = errors.New("failures: the cursor is invalid: use one from an earlier page")
 	// ErrChanged means that the body no longer has the revision given to Store.IfRevision.
 	ErrChanged = errors.New("failures: another operator has edited the message: review it again")
 	// ErrUnconfirmed means that a change may or may not be durable: during the commit the context
 	// was canceled, the connection was lost, or the wait for a synchronous standby was canceled.
 	ErrUnconfirmed = errors.New("failures: the change is not confirmed: it may have been applied, and a failover may undo it; " +
-		"look again once the database answers and its standby has caught up")
+		"check again when the database is available and its standby has caught up")
 	// ErrNoHistory means that the table operator_actions is missing or inaccessible to the role.
 	ErrNoHistory = errors.New("failures: the history table, which keeps original bodies, is missing or inaccessible: " +
 		"run `ackafter migrate` or migrations.Apply, and grant select, insert on operator_actions to this role")

@@ -147,7 +147,7 @@ func (c Config) validate() error {
 	rejectIf(c.KeyLifetime < max(0, c.AnswerLifetime), "KeyLifetime is negative, or less than AnswerLifetime")
 	rejectIf(c.MaxRequestBytes < 0, "MaxRequestBytes is negative")
 	rejectIf(c.MaxAnswerBytes < 0, "MaxAnswerBytes is negative")
-	rejectIf(containsFold(c.Headers, "Set-Cookie"), "Headers has Set-Cookie: a replay must not hand out a session")
+	rejectIf(containsFold(c.Headers, "Set-Cookie"), "Headers has Set-Cookie: a replayed response must not contain a session cookie")
 	rejectIf(!slices.Contains([]pgx.TxIsoLevel{"", pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable}, c.Isolation),
 		"Isolation must be empty, pgx.ReadCommitted, pgx.RepeatableRead or pgx.Serializable")
 	v.Check("Schema", pgtext.CheckSchema(c.Schema))

@@ -211,7 +211,7 @@ func (s settings) validatePrivileges(report func(format string, args ...any), cf
 			pgx.Identifier{cfg.Schema}.Sanitize())
 	}
 	if p.MayRemove && !s.catalog.Allows(pgtx.DeadLetterGrants) {
-		report("the role may not let a message go to the dead letters (consumer.Config.DeadLetter, with RetryLater): grant delete on %s.processed_messages to it",
+		report("the role may not move a message to the dead-letter queue (consumer.Config.DeadLetter, with RetryLater): grant delete on %s.processed_messages to it",
 			pgx.Identifier{cfg.Schema}.Sanitize())
 	}
 }

@@ -40,7 +40,7 @@ func (in *Inbox) EndAttempts(ctx context.Context, subscriber string, ids []strin
 	ctx, cancel := context.WithTimeout(ctx, in.cfg.CommitTimeout)
 	defer cancel()
 	if err := in.queryReadCommitted(ctx, func(pgx.Rows) error { return nil }, in.attempts.end, subscriber, ids); err != nil {
-		return fmt.Errorf("inbox: note the end of an attempt: %w: %w", consumer.ErrOutage, err)
+		return fmt.Errorf("inbox: clear the crash marker of an attempt: %w: %w", consumer.ErrOutage, err)
 	}
 	return nil
 }

@@ -146,4 +146,4 @@ const extendTimeoutsSQL = `set local idle_in_transaction_session_timeout = '5min
 select pg_catalog.set_config('transaction_timeout', '0', true) where pg_catalog.current_setting('transaction_timeout', true) is not null`
 
 var errNotDeleted = errors.New("inbox: a row of failed_messages or processed_messages was not deleted, so that its dead letter would be published " +
-	"for ever, or be lost when it comes back: is there a trigger or a policy?")
+	"repeatedly, or be skipped when it is sent again: check for a trigger or a policy")

@@ -40,12 +40,12 @@ func explainApply(ctx context.Context, err error, cfg Config, conn *pgx.ConnConf
 			"or grant create on database %s to %s; once the tables exist, %s",
 			role, database, role, grantRead(cfg.Schema)))
 	case pgerr.LockNotAvailable:
-		return wrap(fmt.Sprintf("another session held a lock for longer than Config.LockTimeout, %s: see who in "+
+		return wrap(fmt.Sprintf("another session held a lock for longer than Config.LockTimeout, %s: find it in "+
 			"pg_locks and pg_stat_activity, end that session or wait for it, then call Apply again", cfg.LockTimeout))
 	case pgerr.DuplicateTable:
 		return wrap("a table of this name exists, but not from these migrations: move it away or choose another Config.Schema")
 	case pgerr.ReadOnlyTransaction:
-		return wrap("the server takes no writes: connect to the primary")
+		return wrap("the server is read-only: connect to the primary")
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("migrations: apply to schema %q: %w (%w)", cfg.Schema, context.Cause(ctx), err)

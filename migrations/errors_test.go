@@ -101,7 +101,7 @@ func TestALockedTableBoundsTheWait(t *testing.T) {
 	err := Apply(testContext(t), pool, Config{Schema: schema, LockTimeout: 50 * time.Millisecond})
 
 	requireCode(t, err, pgerr.LockNotAvailable)
-	require.ErrorContains(t, err, "Config.LockTimeout, 50ms: see who in pg_locks")
+	require.ErrorContains(t, err, "Config.LockTimeout, 50ms: find it in pg_locks")
 }
 
 func TestAnotherMigrationBoundsTheWait(t *testing.T) {

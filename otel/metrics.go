@@ -43,11 +43,11 @@ func newMetrics(meter metric.Meter, common []attribute.KeyValue) (*metrics, erro
 		firstSetAside: counter("ackafter.messages.first_set_aside", "{message}", "Messages that were set aside for the first time."),
 		duration: seconds("messaging.process.duration", "Duration of processing operation.",
 			.005, .01, .025, .05, .075, .1, .25, .5, .75, 1, 2.5, 5, 7.5, 10),
-		commit: seconds("ackafter.commit.duration", "From the return of the handler to the answer to the commit.",
+		commit: seconds("ackafter.commit.duration", "Time from the return of the handler until the commit is confirmed.",
 			.0005, .001, .0025, .005, .01, .025, .05, .1, .25, 1, 10),
-		delay: seconds("ackafter.message.delay", "From the producer's time stamp to the commit.",
+		delay: seconds("ackafter.message.delay", "Time from the producer's timestamp to the commit.",
 			.01, .05, .1, .5, 1, 5, 15, 60, 300, 900, hour, 6*hour, day),
-		age: seconds("ackafter.duplicate.age", "From the first claim of a message to a duplicate.",
+		age: seconds("ackafter.duplicate.age", "Time from the first processing of a message to a duplicate.",
 			1, 60, 600, hour, 6*hour, day, 3*day, 7*day, 14*day, 30*day, 90*day, 365*day),
 	}
 	if err := errors.Join(errs...); err != nil {

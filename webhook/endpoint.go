@@ -121,7 +121,7 @@ func (e *Endpoint) explain(err error, needed pgtx.Grants) error {
 // consumer.Source. An Endpoint serves one runner at a time, so a concurrent Run returns an error.
 func (e *Endpoint) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
 	if !e.running.CompareAndSwap(false, true) {
-		return fmt.Errorf("webhook: %q is the source of a runner already, and each delivery goes to one only: use a consumer.Mux", e.cfg.Name)
+		return fmt.Errorf("webhook: %q is already the source of a runner, and each delivery goes to only one: use a consumer.Mux", e.cfg.Name)
 	}
 	defer sourcelink.Announce(ctx, e)()
 	defer e.running.Store(false)

@@ -73,7 +73,7 @@ func TestStandbyTakesOverAtShutdown(t *testing.T) {
 	byA, stopA := a.work()
 	b.deliver("1", "")
 	next(t, byA)
-	require.ErrorContains(t, a.Run(t.Context(), nil), "source of a runner already")
+	require.ErrorContains(t, a.Run(t.Context(), nil), "already the source of a runner")
 	byB, _ := b.work()
 	require.Eventually(t, func() bool { return b.Health() == nil }, waitTimeout, tick, "standing by is healthy")
 	b.deliver("2", "")

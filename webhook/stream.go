@@ -14,7 +14,7 @@ import (
 
 var (
 	errEnded   = errors.New("webhook: the stream has ended, and its deliveries will be redelivered")
-	errNotHeld = errors.New("webhook: the message is not of this stream, or is acknowledged already")
+	errNotHeld = errors.New("webhook: the message was not delivered by this stream, or is already acknowledged")
 )
 
 // stream is the consumer.Stream of one lease: an in-memory buffer that is safe for concurrent use.

@@ -90,7 +90,7 @@ func (d *DeadLetter) Publish(ctx context.Context, f consumer.Failure) error {
 		return err
 	}
 	if f.Message.Topic == d.topic {
-		return fmt.Errorf("kafka: DeadLetterConfig.Topic is %q, the topic that the message came from: it would come back", d.topic)
+		return fmt.Errorf("kafka: DeadLetterConfig.Topic is %q, the topic that the message came from, so the dead letter would be consumed again: choose another topic", d.topic)
 	}
 	c := d.client.acquire(d.config)
 	defer d.client.release()
@@ -136,10 +136,10 @@ func (d *DeadLetter) explain(err error) error {
 	}
 	switch code {
 	case kafka.UnknownTopicOrPartition:
-		return fmt.Errorf("kafka: the topic %q of the dead letters does not exist: create it, or correct DeadLetterConfig.Topic; "+
-			"one that the brokers hide for lack of the right Describe looks the same: %w", d.topic, err)
+		return fmt.Errorf("kafka: the dead-letter topic %q does not exist: create it, or correct DeadLetterConfig.Topic; "+
+			"a missing Describe permission has the same effect: %w", d.topic, err)
 	case kafka.TopicAuthorizationFailed:
-		return fmt.Errorf("kafka: grant Write and Describe on the topic %q of the dead letters: %w", d.topic, err)
+		return fmt.Errorf("kafka: grant Write and Describe on the dead-letter topic %q: %w", d.topic, err)
 	case kafka.MessageSizeTooLarge, kafka.RecordListTooLarge, kafka.InvalidRecord:
 		return fmt.Errorf("kafka: the topic %q of the dead letters does not take this message (max.message.bytes? is it compacted, and the message without a key?): %w: %w",
 			d.topic, consumer.ErrRefused, err)

@@ -131,7 +131,7 @@ func TestDeadLetterToItsOwnTopic(t *testing.T) {
 	t.Parallel()
 	dead := kafkatest.New(t, kafkatest.Brokers(t), 1)
 	d := deadLetters(t, kafka.DeadLetterConfig{Brokers: dead.Brokers, Topic: dead.Name})
-	wantText(t, publishDead(t, d, &consumer.Message{Topic: dead.Name, Body: []byte("x")}), "it would come back")
+	wantText(t, publishDead(t, d, &consumer.Message{Topic: dead.Name, Body: []byte("x")}), "would be consumed again")
 }
 
 func TestDeadLetterMissingTopic(t *testing.T) {
@@ -142,7 +142,7 @@ func TestDeadLetterMissingTopic(t *testing.T) {
 	m := &consumer.Message{Body: []byte("x")}
 	for range 2 {
 		for _, err := range []error{d.Check(t.Context(), consumer.Plan{}), publishDead(t, d, m)} {
-			wantText(t, err, fmt.Sprintf("the topic %q of the dead letters does not exist", name), "create it")
+			wantText(t, err, fmt.Sprintf("the dead-letter topic %q does not exist", name), "create it")
 			if errors.Is(err, consumer.ErrRefused) {
 				t.Error("it is the message's fault")
 			}

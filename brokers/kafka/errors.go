@@ -35,7 +35,7 @@ func unreadable(partition string, err error) error {
 }
 
 var (
-	errRunning     = errors.New("kafka: Run is running already; another member of the group needs another Source")
+	errRunning     = errors.New("kafka: Run is already running: create one Source for each member of the group")
 	errZero        = errors.New("kafka: the Source was not created by New or Group")
 	errNoMessageID = errors.New("kafka: consumer.Config.MessageID is nil, and Kafka has no ID property: " +
 		"choose consumer.HeaderID, CloudEventID or PositionID, or your own function; " +

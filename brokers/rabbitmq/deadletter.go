@@ -120,7 +120,7 @@ func (d *DeadLetter) Publish(ctx context.Context, f consumer.Failure) error {
 	}
 	key := cmp.Or(d.config.RoutingKey, f.Message.Topic)
 	if queue := queueOf(f.Message.Position); d.config.Exchange == "" && key == queue {
-		return fmt.Errorf("rabbitmq: DeadLetterConfig.RoutingKey is %q, the queue that the message came from: it would come back", queue)
+		return fmt.Errorf("rabbitmq: DeadLetterConfig.RoutingKey is %q, the queue that the message came from, so the dead letter would be consumed again: choose another queue", queue)
 	}
 	select {
 	case d.sem <- struct{}{}:

@@ -366,7 +366,7 @@ func TestInvalidDeadLetterConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = d.Publish(t.Context(), failure(&consumer.Message{Position: "queue orders #3"}))
-	wantText(t, err, `RoutingKey is "orders"`, "would come back")
+	wantText(t, err, `RoutingKey is "orders"`, "would be consumed again")
 }
 
 // plainInbox processes everything, and remembers nothing.

@@ -48,6 +48,12 @@ func rewordedTexts() *strings.Replacer {
 		"refuses the user", "rejected the user",
 		"not as Config.Declare says", "differs from Config.Declare",
 		"does not speak TLS", "does not use TLS",
+		"it would come back", "would be consumed again",
+		"would come back", "would be consumed again",
+		"the topic %q of the dead letters does not exist", "the dead-letter topic %q does not exist",
+		"see who in pg_locks", "find it in pg_locks",
+		"source of a runner already", "already the source of a runner",
+		"is required, or Batch, and both are nil", "is required unless Batch is set, and both are nil",
 		"running already", "already running",
 		"make the source with Queue or New", "create the source with Queue or New",
 	)

@@ -35,7 +35,7 @@ func blamed(m *consumer.Message, err error) error {
 // UnknownOutcome wraps the error of a commit that may or may not have succeeded.
 func UnknownOutcome(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer in time: is a synchronous standby away, or the network? %w", err)
+		err = fmt.Errorf("no answer in time: check the network and any synchronous standby: %w", err)
 	}
 	return fmt.Errorf("inbox: commit: %w: %w", consumer.ErrOutcomeUnknown, err)
 }
