@@ -16,9 +16,12 @@ type capabilities struct{ pgtx.Catalog }
 func (c capabilities) canSelect(table string) bool { return c.Can("select", table) }
 func (c capabilities) canInsert(table string) bool { return c.Can("insert", table) }
 
-// hasPatterns reports whether failed_messages has error_pattern and earlier_errors. It tests for
-// operator_actions, because one migration adds all three.
+// hasPatterns reports whether failed_messages has error_pattern. It tests for operator_actions,
+// because one migration adds both.
 func (c capabilities) hasPatterns() bool { return c.HasTable(actionsTable) }
+
+// hasEarlierErrors reports whether failed_messages has earlier_errors, which the same migration adds.
+func (c capabilities) hasEarlierErrors() bool { return c.HasTable(actionsTable) }
 
 // hasProperties reports whether failed_messages and discarded_messages have the column properties.
 func (c capabilities) hasProperties() bool { return c.HasColumn(discardedTable, "properties") }

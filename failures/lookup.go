@@ -42,7 +42,8 @@ type Record struct {
 	// Message is nil unless the message is set aside or discarded; other bodies are not stored.
 	Message *Message `json:"message,omitempty"`
 	// EarlierErrors holds up to 20 errors that preceded Message.Error, newest first, while the
-	// message is set aside. Of the immediate retries before that, only the last is recorded.
+	// message is set aside. Of the immediate retries that preceded the setting aside, only the last
+	// is recorded.
 	EarlierErrors []Attempt `json:"earlier_errors,omitempty"`
 	// Stack is the stack trace if the message is set aside and its last attempt panicked.
 	Stack string `json:"stack,omitempty"`
@@ -68,7 +69,8 @@ type Attempt struct {
 
 // Lookup returns the state and history of any message, including a successful one. An unknown ID
 // yields StateUnknown, not an error. Unless the message is set aside, the role needs SELECT on
-// processed_messages and discarded_messages.
+// discarded_messages and processed_messages. Without the latter, a message that was ever discarded is
+// reported as discarded, and any other is an error.
 func (s *Store) Lookup(ctx context.Context, subscriber, id string) (Record, error) {
 	r := Record{Subscriber: subscriber, ID: id, State: StateUnknown}
 	if !pgtext.Valid(subscriber) || !pgtext.Valid(id) {
@@ -79,12 +81,17 @@ func (s *Store) Lookup(ctx context.Context, subscriber, id string) (Record, erro
 		return Record{}, err
 	}
 	// Tables are read in the order in which a message moves, so a concurrent move is not missed.
-	steps := []func(context.Context, capabilities, *Record) error{s.lookUpProcessed, s.lookUpFailed, s.lookUpDiscarded, s.lookUpActions, s.lookUpSteps}
-	for _, step := range steps {
-		if err := step(ctx, caps, &r); err != nil {
+	// A set-aside or discarded message also has a row in processed_messages, so a later lookup
+	// overrides the State that an earlier one has set.
+	lookups := []func(context.Context, capabilities, *Record) error{
+		s.lookUpProcessed, s.lookUpFailed, s.lookUpDiscarded, s.lookUpActions, s.lookUpSteps,
+	}
+	for _, lookUp := range lookups {
+		if err := lookUp(ctx, caps, &r); err != nil {
 			return Record{}, err
 		}
 	}
+	// Without processed_messages, a processed message would look unknown.
 	if r.Message == nil && !caps.canSelect(processedTable) {
 		return Record{}, s.missingPrivilegeError()
 	}
@@ -123,14 +130,20 @@ func (s *Store) lookUpFailed(ctx context.Context, caps capabilities, r *Record) 
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
+	if err != nil {
+		return err
+	}
 	r.State = StateSetAside
 	r.Message = m
-	if err == nil && caps.hasPatterns() {
-		_, err = s.readRow(ctx, r, "earlier_errors", s.failed, "", &r.EarlierErrors)
+	if caps.hasEarlierErrors() {
+		if _, err := s.readRow(ctx, r, "earlier_errors", s.failed, "", &r.EarlierErrors); err != nil {
+			return err
+		}
 	}
-	if err == nil && caps.hasDiagnostics() {
-		_, err = s.readRow(ctx, r, "coalesce(stack, '')", s.failed, "", &r.Stack)
+	if !caps.hasDiagnostics() {
+		return nil
 	}
+	_, err = s.readRow(ctx, r, "coalesce(stack, '')", s.failed, "", &r.Stack)
 	return err
 }
 
@@ -145,8 +158,11 @@ func (s *Store) lookUpDiscarded(ctx context.Context, caps capabilities, r *Recor
 	var at time.Time
 	var why string
 	found, err := s.readRow(ctx, r, "discarded_at, discard_reason", s.discarded, last, &at, &why)
-	if !found || at.Before(r.FirstSeen) { // the record expired after the discard, and the message arrived again
+	if err != nil || !found {
 		return err
+	}
+	if at.Before(r.FirstSeen) { // the record expired after the discard, and the message arrived again
+		return nil
 	}
 	r.State = StateDiscarded
 	r.DiscardedAt = at
@@ -166,7 +182,7 @@ func (s *Store) lookUpDiscarded(ctx context.Context, caps capabilities, r *Recor
 }
 
 func (s *Store) lookUpActions(ctx context.Context, caps capabilities, r *Record) (err error) {
-	if !caps.canSelect(actionsTable) || r.ID == "" {
+	if !caps.canSelect(actionsTable) || r.ID == "" { // bulk actions are stored with an empty ID
 		return nil
 	}
 	var q query
@@ -174,6 +190,7 @@ func (s *Store) lookUpActions(ctx context.Context, caps capabilities, r *Record)
 	if len(r.Actions) == 0 {
 		return err
 	}
+	// The body that the first edit replaced is the producer's.
 	r.Edited, err = s.readRow(ctx, r, "replaced_body", s.table(actionsTable), " and action = 'edit' order by id", (*[]byte)(&r.Original))
 	return err
 }

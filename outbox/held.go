@@ -5,11 +5,16 @@ package outbox
 // stay in the outbox table unchanged. The index stores only their sequence values, grouped by lane.
 // A lane is the events of one topic and key, which must be published in order.
 //
-// A batch uses the index in three steps:
+// A batch uses the index in this order:
 //
-//  1. choose selects the oldest events of the lanes whose target can take a call now.
-//  2. The batch reads these rows again and tries to publish them.
-//  3. update removes the events that have left the table, and add records newly held events.
+//  1. requeue lets the lanes whose call has ended wait again.
+//  2. choose selects the oldest events of the lanes whose target can take a call now. If the batch
+//     then does not get its shard, restore undoes that.
+//  3. The batch reads these rows again, checks them with matches, and tries to publish them. It
+//     holds each new event for which blocks is true.
+//  4. update removes the events that have left the table, and add records newly held events.
+//
+// shardReader limits the size of the index with maxHeldLanes.
 //
 // The index is only a cache. It may be discarded at any time, and other dispatchers may publish its
 // events. The zero value is empty. It is not safe for concurrent use.
@@ -52,7 +57,7 @@ func (h *heldIndex) requeue(stillInFlight func(lane int64) bool) {
 	for lane, target := range h.inFlight {
 		if !stillInFlight(lane) {
 			delete(h.inFlight, lane)
-			h.waiting[target] = append(h.waiting[target], lane)
+			h.wait(lane, target)
 		}
 	}
 }
@@ -84,7 +89,7 @@ func (h *heldIndex) choose(capacity capacityFunc, limit int) selection {
 // restore undoes choose, for a batch that did not get the lock of its shard.
 func (h *heldIndex) restore(s selection) {
 	for lane, selected := range s.lanes {
-		h.enqueue(lane, selected.target, false)
+		h.wait(lane, selected.target)
 	}
 }
 
@@ -94,7 +99,8 @@ func (h *heldIndex) blocks(lane int64, s selection) bool {
 }
 
 // update records what a committed batch did with the events of s. reread holds those that still
-// existed when the batch began. Another dispatcher has published the others.
+// existed when the batch began. Another dispatcher has published the events of s that it lacks.
+// s.matches(reread) must be true.
 func (h *heldIndex) update(s selection, reread []*entry) {
 	unfinished := map[int64][]*entry{}
 	for _, e := range reread {
@@ -110,6 +116,8 @@ func (h *heldIndex) update(s selection, reread []*entry) {
 // replacePrefix replaces the selected events of a lane with those of them that are still in the
 // table, and puts the lane back into waiting or inFlight.
 func (h *heldIndex) replacePrefix(lane int64, selected selectedLane, kept []*entry) {
+	// The prefix shrinks from the front, and kept overwrites what remains of it. The events that
+	// were not selected therefore need no copy.
 	removed := selected.events - len(kept)
 	events := h.events[lane][removed:]
 	if len(events) == 0 {
@@ -121,10 +129,10 @@ func (h *heldIndex) replacePrefix(lane int64, selected selectedLane, kept []*ent
 	}
 	h.events[lane] = events
 	if len(kept) == 0 {
-		h.enqueue(lane, selected.target, false)
+		h.wait(lane, selected.target)
 		return
 	}
-	h.enqueue(lane, kept[0].target.Name, kept[0].state == inFlight)
+	h.track(lane, kept[0])
 }
 
 // add appends an event to its lane. Events must be added in the order of their lane.
@@ -135,17 +143,22 @@ func (h *heldIndex) add(e *entry) {
 		h.inFlight = map[int64]string{}
 	}
 	if len(h.events[e.lane]) == 0 {
-		h.enqueue(e.lane, e.target.Name, e.state == inFlight)
+		h.track(e.lane, e)
 	}
 	h.events[e.lane] = append(h.events[e.lane], heldEvent{e.seq, e.size()})
 }
 
-func (h *heldIndex) enqueue(lane int64, target string, isInFlight bool) {
-	if isInFlight {
-		h.inFlight[lane] = target
-	} else {
-		h.waiting[target] = append(h.waiting[target], lane)
+// track puts a lane into inFlight or waiting, according to its first event.
+func (h *heldIndex) track(lane int64, first *entry) {
+	if first.state == inFlight {
+		h.inFlight[lane] = first.target.Name
+		return
 	}
+	h.wait(lane, first.target.Name)
+}
+
+func (h *heldIndex) wait(lane int64, target string) {
+	h.waiting[target] = append(h.waiting[target], lane)
 }
 
 func (s *selection) hasRoom(limit int) bool { return len(s.seqs) < limit && s.bytes < batchBytes }

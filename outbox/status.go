@@ -24,9 +24,11 @@ type Backlog struct {
 	Retrying int64 `json:"retrying"`
 	// Refused counts the events that are set aside until an operator retries or discards them.
 	Refused int64 `json:"refused"`
-	// Scheduled counts the events whose NotBefore is in the future, if the role may read them.
+	// Scheduled counts the events whose NotBefore is in the future. If the role may not read
+	// outbox_scheduled, it is zero, and Waiting and Oldest omit the scheduled events that are due.
 	Scheduled int64 `json:"scheduled,omitzero"`
-	// Oldest is when the oldest waiting or retrying event was written, or zero. Alert on its age.
+	// Oldest is when the oldest waiting or retrying event was written, or became due if it was
+	// scheduled. It is zero if there is none. Alert on its age.
 	Oldest time.Time `json:"oldest,omitzero"`
 }
 
@@ -41,12 +43,12 @@ func Status(ctx context.Context, pool *pgxpool.Pool, schema string) ([]Backlog, 
 		return nil, fmt.Errorf("outbox: %w", err)
 	}
 	schema = pgx.Identifier{cmp.Or(schema, migrations.DefaultSchema)}.Sanitize()
-	var readable bool
-	if err := pool.QueryRow(ctx, readableSQL, schema+".outbox_scheduled").Scan(&readable); err != nil {
+	var canReadScheduled bool
+	if err := pool.QueryRow(ctx, readableSQL, schema+".outbox_scheduled").Scan(&canReadScheduled); err != nil {
 		return nil, fmt.Errorf("outbox: count the backlog: %w", err)
 	}
 	var scheduled string
-	if readable {
+	if canReadScheduled {
 		scheduled = fmt.Sprintf(scheduledStatusSQL, schema)
 	}
 	rows, _ := pool.Query(ctx, fmt.Sprintf(statusSQL, schema, scheduled), Subscriber)
@@ -62,7 +64,13 @@ func Status(ctx context.Context, pool *pgxpool.Pool, schema string) ([]Backlog, 
 	return all, nil
 }
 
-// The range on subscriber_id covers all destinations, because '0' is the character after '/'.
+// statusSQL counts the events of outbox and failed_messages. %[1]s is the schema, %[2]s is
+// scheduledStatusSQL or empty, and $1 is Subscriber.
+//
+// A failed event is stored under the subscriber_id "<Subscriber>", or "<Subscriber>/<destination>".
+// One index range covers both, because the column is in byte order and '0' follows '/'. A consumer
+// whose name falls into that range is left out, because its messages have no event_id. The reason
+// 'behind' marks an event that waits for an earlier one with its key.
 const statusSQL = `select destination, topic, count(*) filter (where state = 'waiting'), count(*) filter (where state = 'retrying'),
 	count(*) filter (where state = 'refused'), count(*) filter (where state = 'scheduled'),
 	min(created_at) filter (where state in ('waiting', 'retrying'))

@@ -35,7 +35,11 @@ func New(c Config) (*Source, error) {
 	}
 	s := &Source{settings: settings, health: &health{log: settings.Logger, patterns: settings.patterns}}
 	s.push = push.New(push.Config{
-		Loop: s.loop, Health: s.health.err, Redelivery: push.RedeliveryFlagged, Tombstones: true, SetAsideUnidentified: true,
+		Loop:                 s.loop,
+		Health:               s.health.err,
+		Redelivery:           push.RedeliveryFlagged,
+		Tombstones:           true,
+		SetAsideUnidentified: true, // a record that is never acknowledged would block its partition
 	})
 	return s, nil
 }
@@ -71,12 +75,17 @@ func (s *Source) Run(ctx context.Context, serve func(context.Context, consumer.S
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	defer sourcelink.Announce(ctx, s)()
+	// The runner learns of this source's health even if a wrapper hides the method.
+	stopped := sourcelink.Announce(ctx, s)
+	defer stopped()
+	// Run still ends at the deadline of ctx, but the client's sockets must not time out just before it.
 	return s.push.Run(brokers.WithoutDeadline(ctx), serve)
 }
 
+// loop runs one group session at a time. push.Source ignores its error once ctx is canceled.
 func (s *Source) loop(ctx context.Context, streams *push.Source) error {
 	wait := brokers.NewWaits(consumer.Backoff{Max: 5 * time.Second})
+	// The resolver outlives a session, so that it notices a topic that is recreated between two.
 	starts := &startResolver{settings: s.settings, firstIDs: map[string]string{}, keeper: checkpoint.Attach(ctx)}
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -87,7 +96,7 @@ func (s *Source) loop(ctx context.Context, streams *push.Source) error {
 			return err
 		}
 		s.settings.Logger.Info("rejoining the group", "reason", err)
-		wait.Lasted(time.Since(began))
+		wait.Lasted(time.Since(began)) // resets the backoff after a stable session
 		wait.Wait(ctx)
 	}
 	return nil
@@ -125,8 +134,8 @@ func (*Source) DecodeRaw(m *consumer.Message, data json.RawMessage) (any, error)
 	return new(kafka.Source).DecodeRaw(m, data)
 }
 
-// Subscriptions describes each topic or pattern with its group. Sources with a common element divide its messages among
-// themselves, so an app rejects two consumers that have one.
+// Subscriptions returns one string for each topic or pattern, which includes the group. Two sources
+// that return the same string would each receive only a part of the messages, so an app rejects them.
 func (s *Source) Subscriptions() []string {
 	if s.settings == nil {
 		return nil

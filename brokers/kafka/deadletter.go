@@ -48,6 +48,8 @@ type DeadLetter struct {
 // NewDeadLetter returns a DeadLetter, or an error that lists every invalid field of c. It does
 // not connect.
 func NewDeadLetter(c DeadLetterConfig) (*DeadLetter, error) {
+	// The connection settings share the validation and defaults of a source. Its group is never joined,
+	// and its errors are rewritten to name the fields of c.
 	config := Config{
 		Brokers: c.Brokers, Group: "none", Topics: []string{c.Topic}, ClientID: c.ClientID, TLS: c.TLS, SASL: c.SASL, Dial: c.Dial,
 		DialTimeout: c.DialTimeout, RequestTimeout: c.RequestTimeout, CloseTimeout: c.CloseTimeout,
@@ -76,7 +78,7 @@ func (d *DeadLetter) Check(ctx context.Context, _ consumer.Plan) error {
 	c := connect(d.config)
 	defer c.close()
 	_, err := c.leaders(ctx, d.topic)
-	return d.explain(err)
+	return d.withRemedy(err)
 }
 
 // Publish writes f.Message and waits for all in-sync replicas. If the topic rejects the message
@@ -96,7 +98,7 @@ func (d *DeadLetter) Publish(ctx context.Context, f consumer.Failure) error {
 	defer d.client.release()
 	leaders, err := c.leaders(ctx, d.topic)
 	if err != nil {
-		return d.explain(err)
+		return d.withRemedy(err)
 	}
 	m := f.Message
 	to := produceTarget{d.topic, randomPartition(leaders)}
@@ -104,7 +106,7 @@ func (d *DeadLetter) Publish(ctx context.Context, f consumer.Failure) error {
 		to.partition = kafka.Murmur2Balancer{}.Balance(kafka.Message{Key: m.Key}, partitionIDs(len(leaders))...)
 	}
 	record := wire.Record{Time: time.Now(), Key: m.Key, Value: m.Body, Headers: deadLetterHeaders(f)}
-	return d.explain(d.producer.send(ctx, c, to, []wire.Record{record}))
+	return d.withRemedy(d.producer.send(ctx, c, to, []wire.Record{record}))
 }
 
 // Close waits for running Publish calls and closes the connections. A later Publish reconnects.
@@ -128,8 +130,8 @@ func deadLetterHeaders(f consumer.Failure) []wire.Header {
 	return all
 }
 
-// explain adds the cause and remedy to an error from writing a dead letter.
-func (d *DeadLetter) explain(err error) error {
+// withRemedy adds the cause and remedy to an error from writing a dead letter.
+func (d *DeadLetter) withRemedy(err error) error {
 	var code kafka.Error
 	if !errors.As(err, &code) {
 		return explain(d.config, err)
