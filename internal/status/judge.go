@@ -313,7 +313,11 @@ func (j *subscriberJudge) blockedWorkers() {
 			level = Critical
 		}
 		w := blocked[0]
-		text := fmt.Sprintf("the %s on %s has been %s for %s: %s", j.noun(), w.Process(), w.State, Span(seconds(w.StateSeconds)), w.Reason)
+		condition := w.State
+		if consumer.State(w.State) == consumer.Paused {
+			condition = "waiting" // an operator's pause has its own finding
+		}
+		text := fmt.Sprintf("the %s on %s has been %s for %s: %s", j.noun(), w.Process(), condition, Span(seconds(w.StateSeconds)), w.Reason)
 		j.add(level, WorkerBlocked, text+j.others(len(blocked)), "It continues by itself once the cause is removed.")
 		return
 	}
@@ -412,4 +416,19 @@ func (j *subscriberJudge) setAside() {
 		}
 		j.add(level, Retrying, j.items(s.Retrying, "has", "have")+" failed and will be retried"+blocked, advice)
 	}
+	if s.Blocked.N > 0 && s.Failed().N == 0 {
+		j.onlyBlocked()
+	}
+}
+
+// onlyBlocked reports blocked messages when no failed message is left. Workers are then draining
+// them, or they wait behind a postponed message, which is not a problem.
+func (j *subscriberJudge) onlyBlocked() {
+	s := j.SetAside
+	level := Note
+	if s.Blocked.N >= minFailures && s.Postponed.N == 0 {
+		level = Warning
+	}
+	text := j.items(s.Blocked, "was", "were") + " blocked by an earlier one with the same key, and will be processed in order"
+	j.add(level, Retrying, text, "")
 }

@@ -1,0 +1,46 @@
+package status
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// After a bulk retry, the failed messages succeed first. Those that were behind them are then the
+// only ones left, and an operator must not be told that the incident is over.
+func TestBlockedMessagesAreReportedUntilTheyAreProcessed(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		setAside SetAside
+		level    Level
+		text     string
+	}{
+		"a backlog": {
+			setAside: SetAside{Blocked: Count{N: 817}},
+			level:    Warning,
+			text:     "817 messages were blocked by an earlier one with the same key, and will be processed in order",
+		},
+		"its last message": {
+			setAside: SetAside{Blocked: Count{N: 1}},
+			level:    Note,
+			text:     "1 message was blocked by an earlier one with the same key, and will be processed in order",
+		},
+		"behind a postponed message": {
+			setAside: SetAside{Blocked: Count{N: 817}, Postponed: Count{N: 1}},
+			level:    Note,
+			text:     "817 messages were blocked by an earlier one with the same key, and will be processed in order",
+		},
+		"behind a failed message": {
+			setAside: SetAside{Blocked: Count{N: 817}, Retrying: Count{N: 1}},
+			level:    Warning,
+			text:     "1 message has failed and will be retried; 817 later ones with the same keys are blocked",
+		},
+	} {
+		j := subscriberJudge{Subscriber: &Subscriber{Name: "billing", SetAside: c.setAside}}
+		j.run()
+		require.Len(t, j.findings, 1, name)
+		require.Equal(t, Retrying, j.findings[0].Code, name)
+		require.Equal(t, c.level, j.findings[0].Level, name)
+		require.Equal(t, c.text, j.findings[0].Text, name)
+	}
+}
