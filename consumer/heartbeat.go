@@ -80,9 +80,14 @@ func (v *sourceView) lag() *heartbeat.Lag {
 // lagOf returns nil if the source does not know its lag.
 func lagOf(source Source) *heartbeat.Lag {
 	if partitions, ok := optional[partitionLagReporter](source); ok {
-		var total heartbeat.Lag
-		partitions.ReportLag(func(_ string, _ int, lag int64) { total.Messages += lag })
-		return &total
+		var total *heartbeat.Lag // stays nil without partitions, as while joining a group
+		partitions.ReportLag(func(_ string, _ int, lag int64) {
+			if total == nil {
+				total = new(heartbeat.Lag)
+			}
+			total.Messages += lag
+		})
+		return total
 	}
 	if queue, ok := optional[backlogReporter](source); ok {
 		if ready, unacknowledged, known := queue.Backlog(); known {

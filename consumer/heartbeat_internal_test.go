@@ -1,0 +1,29 @@
+package consumer
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/heartbeat"
+)
+
+// partitionedSource reports one lag for each of its partitions.
+type partitionedSource struct {
+	Source
+	lags []int64
+}
+
+func (s partitionedSource) ReportLag(report func(topic string, partition int, lag int64)) {
+	for partition, lag := range s.lags {
+		report("orders", partition, lag)
+	}
+}
+
+// A worker that waits to join its group has no partitions, however many messages are waiting.
+func TestLagIsUnknownWithoutPartitions(t *testing.T) {
+	t.Parallel()
+	require.Nil(t, lagOf(partitionedSource{}))
+	require.Equal(t, &heartbeat.Lag{}, lagOf(partitionedSource{lags: []int64{0}}))
+	require.Equal(t, &heartbeat.Lag{Messages: 5}, lagOf(partitionedSource{lags: []int64{2, 3}}))
+}
