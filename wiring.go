@@ -150,7 +150,8 @@ func (w *wiring) runnerConfigs(ctx context.Context, consumers []Consumer) ([]con
 	return configs, nil
 }
 
-var errNoReplay = errors.New("the source cannot deliver them again: use a synchronous standby")
+var errNoReplay = errors.New("the source cannot deliver them again: use a synchronous standby, " +
+	"or, if it wraps a Kafka source, give it the method Unwrap() consumer.Source")
 
 // dispatcherWorkers is the number of batches that a publisher sends at once.
 const dispatcherWorkers = 4

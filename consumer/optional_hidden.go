@@ -30,7 +30,7 @@ func warnOfWrappers[Tx any](cfg *Config[Tx], warn func(problem string)) {
 	source := innermost(cfg.Source)
 	lost := hiddenBy(source, []capability{
 		capabilityOf[Checker]("startup checks"),
-		capabilityOf[TraitsReporter]("the broker's traits"),
+		capabilityOf[TraitsReporter]("the broker's traits (such as Kafka's support for Rewind)"),
 		capabilityOf[RawCodec]("the storage of broker properties"),
 	}, func(iface reflect.Type) bool { return chainImplements(cfg.Source, iface) })
 	report("Source", reflect.TypeOf(source), lost, "add the method Unwrap() consumer.Source")
