@@ -83,7 +83,7 @@ func TestEachRunHasItsOwnVersions(t *testing.T) {
 			return err
 		}
 	})
-	c.Messages = consumertest.JSON(payment{"a", 1}, payment{"a", 2})
+	c.Messages = consumertest.WithKey("a", consumertest.JSON(payment{"a", 1}, payment{"a", 2})...)
 	c.DatabaseURL, c.Except = pgtest.URL(t), consumertest.AllBut("commit_reply_lost")
 	consumertest.Run(t, c)
 }
