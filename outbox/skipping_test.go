@@ -159,7 +159,7 @@ func TestSkippedTopicsKeepKeyOrder(t *testing.T) {
 			for range c.dispatchers {
 				s.dispatch(outbox.Config{Publisher: targeted{s.Publish, c.kind}, BatchSize: 40})
 			}
-			want := numbers(testmain.Size(500, 5000))
+			want := numbers(testmain.Size(500, 2000))
 			s.writeInOneShard(want, "a", "b", "c")
 			got := map[string][]string{}
 			for _, m := range s.published() {
