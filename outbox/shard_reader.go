@@ -58,7 +58,7 @@ type skippedTopic struct {
 	target   string // of its last held event
 	named    bool   // every event so far had a target with the name of the topic
 	lastScan time.Time
-	delay    time.Duration // between scans; it grows while they find nothing to publish
+	delay    time.Duration // between scans; it grows while they can neither publish nor settle an event
 }
 
 // position says which rows of a scan have been read. A single number is not enough, because a
@@ -191,8 +191,9 @@ func (r *shardReader) finishTopic(s *scan, from cursor) {
 			skipped.target = e.target.Name
 		}
 	}
-	anyCalled := slices.ContainsFunc(s.entries, func(e *entry) bool { return e.called })
-	if anyCalled || (!skipped.named && !s.complete) {
+	// An event behind a failed one is settled without a call, which is progress too.
+	progressed := slices.ContainsFunc(s.entries, func(e *entry) bool { return e.called || e.settled() })
+	if progressed || (!skipped.named && !s.complete) {
 		skipped.delay = 0
 	} else {
 		skipped.delay = min(2*skipped.delay+time.Millisecond, maxReadAheadDelay)

@@ -46,6 +46,8 @@ var outboxMutants = []mutant{
 		" && q.backlog.wait(e) {", " && false {", "./outbox", "WaitingRetries"},
 	{"outbox: the backlog of a paused target is read", "outbox/shard_reader.go",
 		"if p.main != nil && canSkip {", "if false {", "./outbox", "BacklogOfAPausedTarget"},
+	{"outbox: a blocked key slows the scan of its topic", "outbox/shard_reader.go",
+		"e.called || e.settled() })", "e.called })", "./outbox", "SkippedTopicIsScanned"},
 	{"outbox: a skipped topic loses its held events", "outbox/shard_reader.go",
 		"position{floor: r.main.floor, skip: slices.Clone(r.main.skip)}", "position{floor: r.lastSeen + 2}", "./outbox", "SkippedTopics"},
 	{"outbox: a skipped topic hides its other targets", "outbox/shard_reader.go",
