@@ -13,8 +13,6 @@ var outboxMutants = []mutant{
 		"and seq > (select last_value", "and false and seq > (select last_value", "./outbox", "SequenceSetBack"},
 	{"outbox: a cached sequence is accepted", "internal/postgres/sequence/sequence.go",
 		"if cache > 1 {", "if false {", "./outbox", "SequenceWithCache"},
-	{"outbox: a connection to a standby is kept", "internal/postgres/pgerr/pgerr.go",
-		`"call_bool_check_hook"`, `"other"`, "./outbox", "ReadOnlyConnections"},
 	{"outbox: a stuck publisher looks healthy", "outbox/health.go",
 		"case len(s.Overdue) > 0:", "case false:", "./outbox", "StuckPublisherIsReported"},
 	{"outbox: a new event overtakes a held one", "outbox/held.go",

@@ -1,6 +1,8 @@
 package main
 
 var postgresMutants = []mutant{
+	{"a connection to a standby is kept", "internal/postgres/pgerr/pgerr.go",
+		`"call_bool_check_hook"`, `"other"`, "./internal/postgres/pgtx", "ConnectionToAStandby"},
 	{"no unique key", "migrations/sql/001_processed_messages.sql",
 		"primary key (subscriber_id, message_id)", "unique (subscriber_id, message_id, processed_at)", "./inbox", "OneEffect"},
 	{"migrations: a large table is indexed in the transaction", "migrations/files.go",

@@ -38,5 +38,5 @@ var stepsMutants = []mutant{
 	{"steps: an orphan is not verified", "steps/orphan.go",
 		"err == nil && !orphan", "false", "./steps", "UndoOrphans"},
 	{"consumertest: a missing Input passes", "consumer/consumertest/scenario_change.go",
-		"if len(missing) > 0 {", "if false {", "./consumer/consumertest", "/missing_Input"},
+		"if len(missing) > 0 {", "if false {", "./consumer/consumertest", "DefectiveHandlersAreReported/missing_Input"},
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -193,4 +194,40 @@ func BenchmarkAcquire(b *testing.B) {
 			slot.Release()
 		}
 	})
+}
+
+// A hot standby rejects BEGIN READ WRITE with another SQLSTATE than a write.
+func TestWithConnReplacesAConnectionToAStandby(t *testing.T) {
+	t.Parallel()
+	pgtest.URL(t) // skips with -short, and where there is no PostgreSQL
+	start := func(cfg servers.PostgreSQLConfig) *pgx.ConnConfig {
+		server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), cfg)
+		servers.Require(t, err)
+		t.Cleanup(func() { assert.NoError(t, server.Close()) })
+		config, err := pgx.ParseConfig(server.URL())
+		require.NoError(t, err)
+		return config
+	}
+	primary := start(servers.PostgreSQLConfig{})
+	standby := start(servers.PostgreSQLConfig{Primary: fmt.Sprint(primary.Host, ":", primary.Port)})
+
+	cfg, err := pgxpool.ParseConfig(primary.ConnString())
+	require.NoError(t, err)
+	var connections atomic.Int32
+	cfg.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
+		if connections.Add(1) == 1 {
+			c.Port = standby.Port
+			c.Fallbacks = nil
+		}
+		return nil
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+
+	require.NoError(t, pgtx.WithConn(t.Context(), pool, func(conn *pgxpool.Conn) error {
+		_, err := conn.Exec(t.Context(), "begin read write; commit")
+		return err
+	}))
+	require.EqualValues(t, 2, connections.Load())
 }
