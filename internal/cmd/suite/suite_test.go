@@ -40,6 +40,17 @@ func TestSummaryPrintsOnlyFailures(t *testing.T) {
 	}
 }
 
+func TestSummaryPrintsARaceThatIsAttributedToAPassingTest(t *testing.T) {
+	t.Parallel()
+	const events = `{"Action":"output","Test":"TestA","Output":"WARNING: DATA RACE"}
+{"Action":"pass","Test":"TestA"}
+{"Action":"fail","Test":"TestB"}`
+	var out strings.Builder
+	sum := summary{out: &out}
+	sum.add(result{dir: "p", events: []byte(events), err: errors.New("exit status 1")})
+	require.Contains(t, out.String(), "WARNING: DATA RACE")
+}
+
 func TestSummaryGroupsSkipsByReason(t *testing.T) {
 	t.Parallel()
 	const skip = `{"Action":"output","Test":"TestA","Output":"    a_test.go:7: install x\n"}

@@ -87,8 +87,10 @@ func (s *summary) printSkips() {
 }
 
 func (s *summary) print(r result, events []event, quiet map[string]bool, ok bool) {
+	// go test attributes the report of a data race to the test that printed last, which may have passed.
+	hasRace := bytes.Contains(r.events, []byte("WARNING: DATA RACE"))
 	for _, e := range events {
-		if s.verbose || (!ok && !quiet[e.Test]) {
+		if s.verbose || hasRace || (!ok && !quiet[e.Test]) {
 			fmt.Fprint(s.out, e.Output)
 		}
 	}
