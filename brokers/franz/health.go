@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/ackafter/ackafter/brokers/internal/brokerlog"
 )
 
 // failureMemory is how long a failure is reported. franz-go retries sooner than that, but does not
@@ -25,6 +27,7 @@ type health struct {
 	member   bool
 	failure  error
 	failedAt time.Time
+	series   brokerlog.Series
 }
 
 func (h *health) setMember(member bool) {
@@ -36,7 +39,7 @@ func (h *health) setMember(member bool) {
 	}
 }
 
-// record records a failure. Only the first of a series is logged.
+// record records a failure.
 func (h *health) record(err error) {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return
@@ -45,6 +48,10 @@ func (h *health) record(err error) {
 	defer h.mu.Unlock()
 	h.failure = explain(err)
 	if time.Since(h.failedAt) > failureMemory {
+		h.series = brokerlog.Series{}
+	}
+	isNews := h.series.Add(remedy(err) != "")
+	if isNews {
 		h.log.Warn("a Kafka request failed; retrying", "error", h.failure)
 	}
 	h.failedAt = time.Now()

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ackafter/ackafter/consumer"
-
+	"github.com/ackafter/ackafter/brokers/internal/brokerlog"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
+	"github.com/ackafter/ackafter/consumer"
 )
 
 // healthTracker holds the state behind Source.Health and logs each change once. It is safe for
@@ -25,7 +25,7 @@ type healthTracker struct {
 	mu       sync.Mutex
 	cause    error     // why the source is not a member; nil while it is
 	since    time.Time // when the membership was lost
-	logged   bool      // the current join failure was logged
+	joins    brokerlog.Series
 	failures map[string]failure
 	assigned []*partitionReader
 	stalled  map[string]bool // partitions that were logged as stalled
@@ -35,8 +35,9 @@ type healthTracker struct {
 
 // failure is an ongoing error of a partition, a topic or the committer.
 type failure struct {
-	err   error
-	since time.Time
+	err    error
+	since  time.Time
+	series brokerlog.Series
 }
 
 // Keys of healthTracker.failures, besides partitions and topics.
@@ -137,14 +138,14 @@ func (h *healthTracker) logStalls(limit time.Duration) {
 	}
 }
 
-// joinFailed records a failed join. Only the first of a series is logged.
+// joinFailed records a failed join.
 func (h *healthTracker) joinFailed(cause error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.cause = cause
-	if !h.logged {
+	isNews := h.joins.Add(isConfigError(cause))
+	if isNews {
 		h.log.Warn("not a member of the group; joining again", "error", cause)
-		h.logged = true
 	}
 }
 
@@ -159,17 +160,20 @@ func (h *healthTracker) setAssigned(generation int32, ps []*partitionReader) {
 	defer h.mu.Unlock()
 	h.log.Info("partitions assigned", "generation", generation, "partitions", strings.Join(names, " "))
 	h.cause = nil
-	h.logged = false
+	h.joins = brokerlog.Series{}
 	h.assigned = ps
 }
 
-// recordFailure records an error under name. Only the first of a series is logged.
+// recordFailure records an error under name.
 func (h *healthTracker) recordFailure(name string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f, known := h.failures[name]
 	if !known {
 		f.since = time.Now()
+	}
+	isNews := f.series.Add(isConfigError(err))
+	if isNews {
 		h.log.Warn("cannot "+activity(name)+"; trying again", "error", err)
 	}
 	f.err = err

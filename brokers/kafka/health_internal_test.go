@@ -1,11 +1,15 @@
 package kafka
 
 import (
+	"io"
 	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/segmentio/kafka-go"
+	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/consumer"
@@ -37,6 +41,23 @@ func (p *partitionReader) simulateFetch(t *testing.T, at int64, values ...string
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A permission that is missing after an outage must not stay hidden behind the outage's log line.
+func TestRejectionAfterAnOutageIsLogged(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(*healthTracker, error){
+		"join":   (*healthTracker).joinFailed,
+		"commit": (*healthTracker).recordCommit,
+	} {
+		var log strings.Builder
+		tracker := newHealthTracker(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for _, err := range []error{io.EOF, io.EOF, kafka.GroupAuthorizationFailed, io.EOF, kafka.GroupAuthorizationFailed} {
+			fail(tracker, err)
+		}
+		require.Equal(t, 2, strings.Count(log.String(), "level=WARN"), "%s:\n%s", name, &log)
+		require.Contains(t, log.String(), "Group Authorization Failed", name)
 	}
 }
 

@@ -1,11 +1,15 @@
 package rabbitmq
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/ackafter/ackafter/brokers/internal/brokerlog"
+	"github.com/ackafter/ackafter/consumer"
 )
 
 // healthTracker holds the state behind Source.Health and logs each change once.
@@ -16,7 +20,7 @@ type healthTracker struct {
 	mu     sync.Mutex
 	cause  error     // why the queue is not consumed; nil when it is
 	since  time.Time // when consuming stopped
-	logged bool      // the current failure was logged
+	series brokerlog.Series
 }
 
 func newHealthTracker(c Config, nodes []node) *healthTracker {
@@ -48,18 +52,18 @@ func (s *healthTracker) set(cause error) {
 	defer s.mu.Unlock()
 	s.cause = cause
 	s.since = time.Now()
-	s.logged = false
+	s.series = brokerlog.Series{}
 }
 
 // recordSuccess records that the queue is being consumed.
 func (s *healthTracker) recordSuccess() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.logged {
+	if s.series.Begun() {
 		s.log.Info("consuming the queue again", "after", time.Since(s.since).Round(time.Millisecond).String())
 	}
 	s.cause = nil
-	s.logged = false
+	s.series = brokerlog.Series{}
 }
 
 // recordWait records and logs that the source has decided not to subscribe for now.
@@ -68,11 +72,11 @@ func (s *healthTracker) recordWait(cause error) {
 	defer s.mu.Unlock()
 	s.cause = cause
 	s.since = time.Now()
-	s.logged = true
+	s.series.Add(false)
 	s.log.Warn("not consuming the queue until the runner can continue", "error", cause)
 }
 
-// recordFailure records why the queue is not being consumed. Only the first of a series is logged.
+// recordFailure records why the queue is not being consumed.
 func (s *healthTracker) recordFailure(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,8 +84,8 @@ func (s *healthTracker) recordFailure(cause error) {
 		s.since = time.Now()
 	}
 	s.cause = cause
-	if !s.logged {
+	isNews := s.series.Add(!errors.Is(cause, consumer.ErrOutage))
+	if isNews {
 		s.log.Warn("not consuming the queue; reconnecting", "error", cause)
-		s.logged = true
 	}
 }

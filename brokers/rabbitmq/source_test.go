@@ -47,6 +47,32 @@ func TestQueueRecreated(t *testing.T) {
 	}
 }
 
+// Otherwise the last line of the log would blame the connection, although the broker is back.
+func TestQueueMissingAfterAnOutageIsLogged(t *testing.T) {
+	t.Parallel()
+	url := brokerURL(t)
+	c := newClient(t, url, nil)
+	p, proxied := newProxy(t, url)
+	log := &logBuffer{}
+	w := start(t, newSource(t, rabbitmq.Config{
+		URL: proxied, Queue: c.queue, Backoff: consumer.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}, Logger: log.logger(),
+	}))
+	c.send("one")
+	w.want("one")
+
+	restore := p.interrupt()
+	eventually(t, "the outage is logged", func() bool { return log.count("level=WARN") == 1 })
+	c.delete()
+	restore()
+	eventually(t, "the missing queue is logged", func() bool { return log.count("does not exist in vhost") > 0 })
+	c.declare(nil)
+	c.send("two")
+	w.want("two")
+	if warnings := log.count("level=WARN"); warnings != 2 {
+		t.Errorf("got %d warnings, want one for each cause:\n%s", warnings, log)
+	}
+}
+
 func TestDeletedQueueIsRedeclared(t *testing.T) {
 	t.Parallel()
 	url := brokerURL(t)

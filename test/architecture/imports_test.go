@@ -58,11 +58,11 @@ var rules = []rule{
 	{"idempotency/grpckeys", "idempotency google.golang.org/grpc/... google.golang.org/protobuf/..." + pgx},
 
 	{"brokers brokers/internal/... brokers/memory brokers/push", "brokers consumer"},
-	{"brokers/kafka/...", "brokers consumer github.com/twmb/franz-go/pkg/kmsg" + kafkaGo},
-	{"brokers/franz", "brokers brokers/kafka brokers/push consumer github.com/twmb/franz-go/..."},
+	{"brokers/kafka/...", "brokers brokers/internal/... consumer github.com/twmb/franz-go/pkg/kmsg" + kafkaGo},
+	{"brokers/franz", "brokers brokers/internal/... brokers/kafka brokers/push consumer github.com/twmb/franz-go/..."},
 	{"brokers/sqs", "brokers brokers/internal/... brokers/push consumer github.com/aws/... golang.org/x/sync/errgroup"},
 	{"brokers/pubsub", "brokers brokers/internal/... brokers/push consumer cloud.google.com/go/pubsub/v2/... github.com/googleapis/gax-go/v2 google.golang.org/... golang.org/x/sync/errgroup"},
-	{"brokers/rabbitmq/...", "brokers consumer github.com/rabbitmq/amqp091-go"},
+	{"brokers/rabbitmq/...", "brokers brokers/internal/... consumer github.com/rabbitmq/amqp091-go"},
 
 	{"brokers/brokertest inbox/inboxtest", "brokers consumer" + testLibs},
 	{"consumer/consumertest/...", "consumer/consumertest/... brokers/memory" + features + postgres},
