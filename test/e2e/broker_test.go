@@ -11,7 +11,6 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // Guarantee: I7.
@@ -36,7 +35,8 @@ func TestRabbitMQStoppedAndKilled(t *testing.T) {
 	k := fx.start(p)
 	var sent []string
 	ends := map[string]func(context.Context) error{"stopped": s.Stop, "killed": s.Kill}
-	for _, name := range testmain.Size([]string{"killed"}, []string{"stopped", "killed"}) {
+	// The orderly stop must come first, because a killed RabbitMQ can lose a queue that is new.
+	for _, name := range []string{"stopped", "killed"} {
 		end := ends[name]
 		before := len(sent)
 		batch := ids(name, 500)
