@@ -24,6 +24,9 @@ const large = 100_000
 func TestOneHundredThousand(t *testing.T) {
 	testmain.SkipUnlessFull(t)
 	b := newFixture(t, failures.Config{})
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the fixture's limit is for small tables
+	defer cancel()
+	b.ctx = ctx
 	b.MustExec(t, "alter table %s.failed_messages set (autovacuum_enabled = false)") // it would change plans halfway
 	b.fill(large)
 	failed := []consumer.Reason{consumer.ReasonPermanent}
