@@ -160,7 +160,8 @@ type Config struct {
 	// SASL authenticates the client with a mechanism from kafka-go's sasl/plain or sasl/scram, for
 	// example. Nil means no authentication.
 	SASL sasl.Mechanism
-	// Dial opens the connection on which TLS and SASL run. Nil means net.Dialer.DialContext.
+	// Dial opens the connection on which TLS and SASL run. It must return when ctx is done, or it
+	// delays the end of Run. Nil means net.Dialer.DialContext.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// DialTimeout limits connecting to a broker, TLS and SASL included. Zero means

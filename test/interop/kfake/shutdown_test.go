@@ -58,27 +58,31 @@ func TestLeaveGroupUnanswered(t *testing.T) {
 	close(answer)
 }
 
-// Run returns within CloseTimeout even if the dial for LeaveGroup ignores its context.
+// Run returns within CloseTimeout even if no connection for LeaveGroup can be opened.
 func TestLeaveGroupDialHangs(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	topic := kafkatest.New(t, c.ListenAddrs(), 1)
 	topic.Send(0, "a")
-	var hangs atomic.Bool
-	release := make(chan struct{})
-	defer close(release)
+	var hangs, hung atomic.Bool
+	network := &kafkatest.Cutter{}
 	config := topic.Config()
 	config.CloseTimeout = 200 * time.Millisecond
-	config.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+	config.DialTimeout = kafkatest.Limit
+	config.RequestTimeout = kafkatest.Limit
+	config.Dial = func(ctx context.Context, protocol, address string) (net.Conn, error) {
 		if hangs.Load() {
-			<-release
+			hung.Store(true)
+			<-ctx.Done()
 		}
-		return (&net.Dialer{}).DialContext(ctx, network, address)
+		return network.Dial(ctx, protocol, address)
 	}
 	w := kafkatest.Start(t, config)
 	w.Want("a")
 	kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
 	hangs.Store(true)
+	network.Cut() // or LeaveGroup would use an idle connection
+	kafkatest.Eventually(t, "a dial hangs", hung.Load)
 	began := time.Now()
 	w.Stop()
 	if took := time.Since(began); took > kafkatest.Limit/3 {
