@@ -18,7 +18,9 @@ func TestMain(m *testing.M) {
 // newCluster starts a fake cluster, which ends with the test.
 func newCluster(t testing.TB, options ...kfake.Opt) *kfake.Cluster {
 	t.Helper()
-	c, err := kfake.NewCluster(options...)
+	// In its default mode, kfake has a data race when consecutive requests of a connection call
+	// SleepControl. Responses keep their order in both modes.
+	c, err := kfake.NewCluster(append(options, kfake.SleepOutOfOrder())...)
 	if err != nil {
 		t.Fatal(err)
 	}
