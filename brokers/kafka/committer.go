@@ -13,6 +13,7 @@ import (
 	"github.com/segmentio/kafka-go/protocol/offsetcommit"
 
 	"github.com/ackafter/ackafter/brokers"
+	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/internal/checkpoint"
 )
 
@@ -67,10 +68,11 @@ func (c *committer) run(interval time.Duration, stop <-chan struct{}) {
 	}
 }
 
-// flushLast makes the final commit. It retries once if the coordinator has moved.
+// flushLast makes the final commit. It retries once if the coordinator has moved or has closed the
+// connection, but not after a timeout, which would double the time to stop.
 func (c *committer) flushLast() error {
 	err := c.flush(context.Background())
-	if errors.Is(err, kafka.NotCoordinatorForGroup) {
+	if errors.Is(err, kafka.NotCoordinatorForGroup) || wire.IsClosed(err) {
 		err = c.flush(context.Background())
 	}
 	return err

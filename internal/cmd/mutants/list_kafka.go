@@ -16,7 +16,7 @@ var kafkaMutants = []mutant{
 	{"a member keeps its partitions after its session expired", "brokers/kafka/member.go",
 		"for time.Now().Before(expires) {", "for {", "module test/interop/kfake", "HeartbeatsAreRetried"},
 	{"a request on a closed connection is not retried", "brokers/kafka/internal/wire/pool.go",
-		"; !isClosed(err) {", "; true {", "module test/interop/kfake", "ClosedConnectionIsNoFailure"},
+		"; !IsClosed(err) {", "; true {", "module test/interop/kfake", "ClosedConnectionIsNoFailure"},
 	{"a delayed event keeps its old timestamp", "brokers/kafka/publisher.go",
 		"timestamp = now\n\t\t\theaders =", "timestamp = m.Time\n\t\t\theaders =", "./brokers/kafka", "RestampsDelayed"},
 	{"a rejected timestamp fails the event", "brokers/kafka/publisher.go",

@@ -49,21 +49,32 @@ func TestCommitOvertaken(t *testing.T) {
 	}
 }
 
-// The final commit is retried when its connection is broken.
+// The final commit is retried when its connection breaks, whether that was reused or is new.
 func TestLastCommitOnADeadConnection(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a")
-	config := topic.Config()
-	config.CommitInterval, config.RequestTimeout = time.Hour, 5*time.Minute
-	w := kafkatest.Start(t, config)
-	w.Want("a")
-	c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
-		return nil, errors.New("closes it"), true
-	})
-	w.Stop()
-	if at := topic.Committed(0); at != 1 {
-		t.Errorf("committed is %d, want 1", at)
+	for _, connection := range []string{"reused", "new"} {
+		t.Run(connection, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t)
+			topic := kafkatest.New(t, c.ListenAddrs(), 1)
+			topic.Send(0, "a")
+			network := &kafkatest.Cutter{}
+			config := topic.Config()
+			config.Dial = network.Dial
+			config.CommitInterval = time.Hour
+			config.RequestTimeout = 5 * time.Minute
+			w := kafkatest.Start(t, config)
+			w.Want("a")
+			c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
+				return nil, errors.New("closes it"), true
+			})
+			if connection == "new" {
+				network.Cut()
+			}
+			w.Stop()
+			if at := topic.Committed(0); at != 1 {
+				t.Errorf("committed is %d, want 1", at)
+			}
+		})
 	}
 }

@@ -93,9 +93,9 @@ func (d Dialer) encrypt(raw net.Conn, host string) net.Conn {
 func (s *socket) loadVersions() error {
 	var resp kmsg.ApiVersionsResponse
 	if err := s.do(&kmsg.ApiVersionsRequest{}, &resp); err != nil {
-		if isClosed(err) {
+		if IsClosed(err) {
 			// With TLS 1.3 the write can fail first, while the alert that says why is still unread.
-			if _, alert := s.rw.Read(make([]byte, 1)); alert != nil && !isClosed(alert) {
+			if _, alert := s.rw.Read(make([]byte, 1)); alert != nil && !IsClosed(alert) {
 				return alert
 			}
 		}

@@ -55,7 +55,7 @@ func (p *pool) do(ctx context.Context, key kmsg.Key, fn func(conn) error) error 
 		return err
 	}
 	if s := p.take(); s != nil {
-		if err := p.release(s, s.use(ctx, fn)); !isClosed(err) {
+		if err := p.release(s, s.use(ctx, fn)); !IsClosed(err) {
 			return err
 		}
 	}
@@ -66,8 +66,8 @@ func (p *pool) do(ctx context.Context, key kmsg.Key, fn func(conn) error) error 
 	return p.release(s, err)
 }
 
-// isClosed reports whether err means that the connection was closed or reset.
-func isClosed(err error) bool {
+// IsClosed reports whether err means that the connection was closed or reset.
+func IsClosed(err error) bool {
 	var op *net.OpError
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) ||
 		errors.Is(err, net.ErrClosed) || (errors.As(err, &op) && (op.Op == "read" || op.Op == "write"))
