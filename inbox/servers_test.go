@@ -21,11 +21,9 @@ import (
 func TestCancelledWaitForAStandbyIsNoConfirmation(t *testing.T) {
 	pgtest.URL(t)
 	t.Parallel()
-	server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), servers.PostgreSQLConfig{
+	server := pgtest.StartServer(t, servers.PostgreSQLConfig{
 		Settings: map[string]string{"synchronous_standby_names": "nobody", "synchronous_commit": "local"},
 	})
-	servers.Require(t, err)
-	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	b := fixtureOn(t, pgtest.On(t, server.URL()), inbox.Config{})
 	pc := b.Config()
 	pc.ConnConfig.RuntimeParams["synchronous_commit"] = "on"

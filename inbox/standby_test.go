@@ -25,9 +25,7 @@ func TestDuplicateWaitsForTheSynchronousStandby(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	server, err := servers.StartPostgreSQL(ctx, t.TempDir(), servers.PostgreSQLConfig{})
-	servers.Require(t, err)
-	t.Cleanup(func() { require.NoError(t, server.Close()) })
+	server := pgtest.StartServer(t, servers.PostgreSQLConfig{})
 	db := pgtest.On(t, server.URL())
 	for _, cancels := range []bool{false, true} {
 		testStandby(ctx, t, db, cancels)
@@ -87,13 +85,9 @@ func testStandby(ctx context.Context, t *testing.T, db *pgtest.DB, cancels bool)
 func TestCheckWarnsOfCommitsThatAStandbyMisses(t *testing.T) {
 	pgtest.URL(t)
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	server, err := servers.StartPostgreSQL(ctx, t.TempDir(), servers.PostgreSQLConfig{
+	server := pgtest.StartServer(t, servers.PostgreSQLConfig{
 		Settings: map[string]string{"synchronous_standby_names": "nobody", "synchronous_commit": "local"},
 	})
-	servers.Require(t, err)
-	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	b := fixtureOn(t, pgtest.On(t, server.URL()), inbox.Config{})
 	var warned string
 	p := plan

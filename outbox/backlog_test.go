@@ -93,9 +93,7 @@ func TestDispatchContinuesOnARestoredDatabase(t *testing.T) {
 	t.Parallel()
 	elsewhere := pgtest.URL(t)
 	// pg_dump reads the whole catalog, in which no other test may drop things meanwhile.
-	origin, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), servers.PostgreSQLConfig{})
-	servers.Require(t, err)
-	t.Cleanup(func() { assert.NoError(t, origin.Close()) })
+	origin := pgtest.StartServer(t, servers.PostgreSQLConfig{})
 	s := fixtureOn(t, pgtest.On(t, origin.URL()))
 	s.write(lane("t", "in the dump")...)
 	dump := filepath.Join(t.TempDir(), "dump")

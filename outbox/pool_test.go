@@ -37,9 +37,7 @@ func TestReadOnlyDefaultIsOverridden(t *testing.T) {
 func TestReadOnlyConnectionsAreReplaced(t *testing.T) {
 	t.Parallel()
 	start := func(cfg servers.PostgreSQLConfig) *pgx.ConnConfig {
-		server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), cfg)
-		servers.Require(t, err)
-		t.Cleanup(func() { assert.NoError(t, server.Close()) })
+		server := pgtest.StartServer(t, cfg)
 		config, err := pgx.ParseConfig(server.URL())
 		require.NoError(t, err)
 		return config

@@ -18,11 +18,9 @@ import (
 func TestChangeFailsIfStandbyLacksIt(t *testing.T) {
 	pgtest.URL(t)
 	t.Parallel()
-	server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), servers.PostgreSQLConfig{
+	server := pgtest.StartServer(t, servers.PostgreSQLConfig{
 		Settings: map[string]string{"synchronous_standby_names": "*", "synchronous_commit": "local"},
 	})
-	servers.Require(t, err)
-	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	db := pgtest.On(t, server.URL())
 	const careless = "&synchronous_commit=off&client_min_messages=error"
 	s := &shell{Fixture: operatortest.New(t, db), t: t,

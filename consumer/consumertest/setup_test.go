@@ -86,11 +86,9 @@ func TestCleanupDropsManyTables(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a server; -short leaves those out")
 	}
-	server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), servers.PostgreSQLConfig{
+	server := pgtest.StartServer(t, servers.PostgreSQLConfig{
 		Settings: map[string]string{"max_locks_per_transaction": "10", "max_connections": "40"},
 	})
-	servers.Require(t, err)
-	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	setup := `create table accounts (id text primary key, balance bigint not null); insert into accounts values ('a', 0);`
 	for i := range 40 {
 		setup += fmt.Sprintf("create table t%d (id text primary key);", i)

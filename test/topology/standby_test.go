@@ -23,11 +23,9 @@ import (
 func TestFeaturesWaitForSynchronousStandby(t *testing.T) {
 	pgtest.URL(t)
 	t.Parallel()
-	server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), servers.PostgreSQLConfig{
+	server := pgtest.StartServer(t, servers.PostgreSQLConfig{
 		Settings: map[string]string{"synchronous_standby_names": "*", "synchronous_commit": "local"},
 	})
-	servers.Require(t, err)
-	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	db := pgtest.On(t, server.URL())
 	require.NoError(t, newFeatures(t, db, db.Config(), time.Minute).charge("old")(t.Context()))
 	pc := db.Config()

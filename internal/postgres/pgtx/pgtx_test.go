@@ -201,9 +201,7 @@ func TestWithConnReplacesAConnectionToAStandby(t *testing.T) {
 	t.Parallel()
 	pgtest.URL(t) // skips with -short, and where there is no PostgreSQL
 	start := func(cfg servers.PostgreSQLConfig) *pgx.ConnConfig {
-		server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), cfg)
-		servers.Require(t, err)
-		t.Cleanup(func() { assert.NoError(t, server.Close()) })
+		server := pgtest.StartServer(t, cfg)
 		config, err := pgx.ParseConfig(server.URL())
 		require.NoError(t, err)
 		return config

@@ -182,9 +182,7 @@ func TestThroughPgBouncer(t *testing.T) {
 func TestTableDoesNotGrowWithHeartbeats(t *testing.T) {
 	t.Parallel()
 	// On the shared server, another test's transaction would delay the reuse of space.
-	server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), servers.PostgreSQLConfig{})
-	servers.Require(t, err)
-	t.Cleanup(func() { require.NoError(t, server.Close()) })
+	server := pgtest.StartServer(t, servers.PostgreSQLConfig{})
 	db := pgtest.On(t, server.URL())
 	workers := testmain.Size(100, 1000)
 	db.MustExec(t, "alter table %s.workers set (autovacuum_enabled = false)")

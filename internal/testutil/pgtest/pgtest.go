@@ -29,6 +29,19 @@ func URL(t testing.TB) string {
 	return servers.RequireShared(t, "DATABASE_URL")
 }
 
+// StartServer starts a private server, which is closed when the test ends.
+func StartServer(t testing.TB, config servers.PostgreSQLConfig) *servers.PostgreSQL {
+	t.Helper()
+	server, err := servers.StartPostgreSQL(t.Context(), t.TempDir(), config)
+	servers.Require(t, err)
+	t.Cleanup(func() {
+		if err := server.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return server
+}
+
 // New returns a fresh schema on the shared server, dropped when the test ends.
 func New(t testing.TB) *DB {
 	t.Helper()
