@@ -38,7 +38,7 @@ func (s *Store) EditAndRetry(ctx context.Context, subscriber, id string, e Edit)
 		return ErrNoHistory
 	}
 	var edit query
-	message := edit.message(subscriber, id)
+	message := edit.whereMessage(subscriber, id)
 	keep := s.insertAction(&edit, Action{Kind: "edit", Subscriber: subscriber, ID: id, Note: e.Note}, "replaced_body", "(select body from "+s.failed+message+")")
 	edit.sql = "with kept as (" + keep + ")\nupdate " + s.failed +
 		"\nset body = " + edit.arg(e.Body, "bytea") + ", next_attempt_at = least(next_attempt_at, now())" + message

@@ -87,7 +87,7 @@ func (s *Store) Get(ctx context.Context, subscriber, id string) (*Message, error
 		return nil, err
 	}
 	var q query
-	q.sql = "select " + columns + "\nfrom " + s.failed + q.message(subscriber, id)
+	q.sql = "select " + columns + "\nfrom " + s.failed + q.whereMessage(subscriber, id)
 	found, err := read(ctx, s, &q, scanMessage)
 	if err != nil {
 		return nil, err

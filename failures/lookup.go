@@ -68,9 +68,11 @@ type Attempt struct {
 }
 
 // Lookup returns the state and history of any message, including a successful one. An unknown ID
-// yields StateUnknown, not an error. Unless the message is set aside, the role needs SELECT on
-// discarded_messages and processed_messages. Without the latter, a message that was ever discarded is
-// reported as discarded, and any other is an error.
+// yields StateUnknown, not an error.
+//
+// For a message that is set aside, the role needs only SELECT on failed_messages. For any other, Lookup
+// returns an error unless the role may also read discarded_messages and processed_messages. The exception
+// is a discarded message, which is reported without processed_messages.
 func (s *Store) Lookup(ctx context.Context, subscriber, id string) (Record, error) {
 	r := Record{Subscriber: subscriber, ID: id, State: StateUnknown}
 	if !pgtext.Valid(subscriber) || !pgtext.Valid(id) {
@@ -99,9 +101,9 @@ func (s *Store) Lookup(ctx context.Context, subscriber, id string) (Record, erro
 }
 
 // readRow scans columns of r's row in table into dest, and reports whether the row exists.
-func (s *Store) readRow(ctx context.Context, r *Record, columns, table, rest string, dest ...any) (bool, error) {
+func (s *Store) readRow(ctx context.Context, r *Record, columns, table, suffix string, dest ...any) (bool, error) {
 	var q query
-	q.sql = "select " + columns + " from " + table + q.message(r.Subscriber, r.ID) + rest + " limit 1"
+	q.sql = "select " + columns + " from " + table + q.whereMessage(r.Subscriber, r.ID) + suffix + " limit 1"
 	rows, err := read(ctx, s, &q, func(row pgx.CollectableRow) (bool, error) { return true, row.Scan(dest...) })
 	return len(rows) > 0, err
 }
@@ -148,7 +150,7 @@ func (s *Store) lookUpFailed(ctx context.Context, caps capabilities, r *Record) 
 }
 
 func (s *Store) lookUpDiscarded(ctx context.Context, caps capabilities, r *Record) error {
-	if r.State == StateSetAside {
+	if r.State == StateSetAside { // any discard is from an earlier arrival of the ID
 		return nil
 	}
 	if !caps.canSelect(discardedTable) {
@@ -173,7 +175,7 @@ func (s *Store) lookUpDiscarded(ctx context.Context, caps capabilities, r *Recor
 	}
 	var q query
 	q.sql = "select " + columns + "\nfrom (select *, null::timestamptz as next_attempt_at from " + s.discarded + ") as discarded" +
-		q.message(r.Subscriber, r.ID) + last + " limit 1"
+		q.whereMessage(r.Subscriber, r.ID) + last + " limit 1"
 	copies, err := read(ctx, s, &q, scanMessage)
 	if len(copies) > 0 {
 		r.Message = copies[0]
@@ -186,7 +188,7 @@ func (s *Store) lookUpActions(ctx context.Context, caps capabilities, r *Record)
 		return nil
 	}
 	var q query
-	r.Actions, err = s.actions(ctx, &q, q.message(r.Subscriber, r.ID))
+	r.Actions, err = s.actions(ctx, &q, q.whereMessage(r.Subscriber, r.ID))
 	if len(r.Actions) == 0 {
 		return err
 	}

@@ -51,8 +51,8 @@ func where(conditions []string) string {
 	return "\nwhere " + strings.Join(conditions, "\n\tand ")
 }
 
-// message returns the WHERE clause that selects one message.
-func (q *query) message(subscriber, id string) string {
+// whereMessage returns the WHERE clause that selects one message.
+func (q *query) whereMessage(subscriber, id string) string {
 	return where([]string{
 		"subscriber_id = " + q.arg(subscriber, "text"),
 		"message_id = " + q.arg(id, "text"),

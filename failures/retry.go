@@ -21,7 +21,7 @@ import (
 // or has been processed in the meantime.
 func (s *Store) Retry(ctx context.Context, subscriber, id string) error {
 	var q query
-	q.sql = "update " + s.failed + "\nset next_attempt_at = least(next_attempt_at, now())" + q.message(subscriber, id)
+	q.sql = "update " + s.failed + "\nset next_attempt_at = least(next_attempt_at, now())" + q.whereMessage(subscriber, id)
 	return s.change(ctx, Action{Kind: "retry", Subscriber: subscriber, ID: id}, &q)
 }
 

@@ -29,7 +29,7 @@ func (s *Store) IfRevision(revision string) *Store {
 // lock locks a message until tx ends, and then compares its revision.
 func (s *Store) lock(ctx context.Context, tx pgx.Tx, subscriber, id string) error {
 	var q query
-	q.sql = "select " + revisionSQL + " from " + s.failed + q.message(subscriber, id) + "\nfor update"
+	q.sql = "select " + revisionSQL + " from " + s.failed + q.whereMessage(subscriber, id) + "\nfor update"
 	present, err := collect(ctx, tx, &q, pgx.RowTo[string])
 	switch {
 	case err != nil:

@@ -15,14 +15,18 @@ import (
 
 var _ consumer.HorizonInbox[pgx.Tx] = (*Inbox)(nil)
 
-// DeletedBefore implements [consumer.HorizonInbox]. It returns the time up to which retention has
-// deleted deduplication records. The time is zero if none were deleted, or if the retention table is
-// missing or unreadable. After the first call for a subscriber, the time is read in the round trip
-// of each claim.
+// DeletedBefore implements [consumer.HorizonInbox]. It returns the cutoff: the time up to which
+// retention has deleted deduplication records. A message from before the cutoff may be a duplicate
+// although its claim succeeded. The time is zero if no records were deleted, or if the retention table
+// is missing or unreadable.
 //
-// With consumer.Config.ExactHorizon, the time is also zero while all deleted records are older than
-// the subscriber. Otherwise it includes a margin for producers whose clocks are ahead: a tenth of
-// the horizon, up to an hour.
+// consumer.Config.ExactHorizon changes the result in two ways. The time is later by a margin for
+// producers whose clocks are ahead: a tenth of consumer.Config.Horizon, up to an hour. And it is zero
+// if it lies before the subscriber's first start, because then none of the deleted records were its own.
+//
+// The first call for a subscriber queries the database. Later claims read the cutoff in their own
+// round trip. The error is that of a query, or wraps [consumer.ErrContention] if retention deleted a
+// record of this attempt meanwhile; the runner then repeats the attempt.
 func (in *Inbox) DeletedBefore(ctx context.Context, tx pgx.Tx) (time.Time, error) {
 	attempt := txguard.AttemptOf(tx)
 	cutoff, err := in.readCutoff(ctx, tx, attempt)
@@ -34,7 +38,7 @@ func (in *Inbox) DeletedBefore(ctx context.Context, tx pgx.Tx) (time.Time, error
 
 // readCutoff returns the time up to which records of any subscriber were deleted.
 func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Attempt) (time.Time, error) {
-	if attempt.DeletedBefore != nil {
+	if attempt.DeletedBefore != nil { // the claim has read it
 		return *attempt.DeletedBefore, nil
 	}
 	var readable bool
@@ -43,25 +47,32 @@ func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Atte
 	}
 	state := in.stateOf(attempt.Subscriber)
 	state.cutoffReadable.Store(readable)
-	state.hasHorizon.Store(true)
+	state.hasHorizon.Store(true) // later claims read the cutoff; see cutoffReader
 	if !readable {
 		return time.Time{}, nil
 	}
 	var micros int64
-	var current bool
-	err := tx.QueryRow(ctx, in.cutoff.read.SQL).Scan(&current, &micros)
-	switch l := in.layout.Load(); {
-	case err != nil || current:
-	case l != nil && l.Distributed: // a data node has its own snapshot, so only a new transaction can tell
-		err = in.pool.QueryRow(ctx, in.cutoff.read.SQL).Scan(nil, &micros)
-	default:
-		err = in.checkNotReplaced(ctx, tx, attempt)
+	var trusted bool
+	if err := tx.QueryRow(ctx, in.cutoff.read.SQL).Scan(&trusted, &micros); err != nil {
+		return time.Time{}, err
 	}
-	return cutoffTime(micros), err
+	if trusted {
+		return cutoffTime(micros), nil
+	}
+	// Above READ COMMITTED, a cleaner has changed the cutoff since tx took its snapshot.
+	if l := in.layout.Load(); l != nil && l.Distributed {
+		// Each Citus node has its own snapshot, so checkNotReplaced would prove nothing. A new
+		// transaction sees the current cutoff.
+		err := in.pool.QueryRow(ctx, in.cutoff.read.SQL).Scan(nil, &micros)
+		return cutoffTime(micros), err
+	}
+	return cutoffTime(micros), in.checkNotReplaced(ctx, tx, attempt)
 }
 
 // checkNotReplaced returns ErrContention if the claim replaced a record that was deleted after the
-// transaction took its snapshot. The snapshot then has an outdated cutoff, and shows both records.
+// transaction took its snapshot. The snapshot then shows both records, so the lookup returns more rows
+// than there are IDs. If the claim replaced none, the newer deletions do not concern these messages,
+// and the snapshot's outdated cutoff is good enough.
 func (in *Inbox) checkNotReplaced(ctx context.Context, tx pgx.Tx, attempt txguard.Attempt) error {
 	ids := make([]string, len(attempt.Messages))
 	for i, m := range attempt.Messages {
@@ -76,23 +87,28 @@ func (in *Inbox) checkNotReplaced(ctx context.Context, tx pgx.Tx, attempt txguar
 
 // cutoffStatements is the SQL that reads retention.deleted_before, the cutoff. Both statements
 // return one row: whether the result can be trusted, and the cutoff in Unix microseconds or 0.
+// After an untrusted result, readCutoff asks again with separate queries.
 type cutoffStatements struct {
-	table  string
-	read   pipeline.Statement
-	absent pipeline.Statement // replaces read while that would fail; untrusted once it would not
+	table string
+	// read selects the cutoff. Its result is untrusted if the transaction's snapshot is outdated.
+	read pipeline.Statement
+	// absent is sent while the table is missing or unreadable, because read would abort the claim.
+	// Its result becomes untrusted when the table becomes readable.
+	absent pipeline.Statement
 }
 
 const cutoffReadableSQL = `select has_table_privilege(to_regclass($1::text), 'select') is true`
 
 func newCutoffStatements(cfg Config) cutoffStatements {
 	table := pgx.Identifier{cfg.Schema, "retention"}.Sanitize()
-	current := "true" // at READ COMMITTED the statement's snapshot is newer than the claim
+	trusted := "true" // at READ COMMITTED the statement's snapshot is newer than the claim
 	if cfg.Isolation != pgx.ReadCommitted {
-		current = "bool_and(xmax = 0) is not false" // no cleaner has updated the row since the snapshot
+		trusted = "bool_and(xmax = 0) is not false" // no cleaner has updated the row since the snapshot
 	}
 	return cutoffStatements{
 		table: table,
-		read: *pipeline.New().Add(`select ` + current + `, least(greatest(extract(epoch from max(deleted_before)) * 1000000, 0), 9e15)::int8
+		// The upper bound, in the year 2255, lets 'infinity' be converted to an integer.
+		read: *pipeline.New().Add(`select ` + trusted + `, least(greatest(extract(epoch from max(deleted_before)) * 1000000, 0), 9e15)::int8
 from ` + table + ` where kind = 'processed'`),
 		absent: *pipeline.New().Add(`select not (`+cutoffReadableSQL+`), 0::int8`, table),
 	}
@@ -141,8 +157,13 @@ func (r *cutoffReader) addTo(p *pipeline.Pipeline) {
 	}
 }
 
+// scan receives the statement's row in PostgreSQL's binary format.
 func (r *cutoffReader) scan(values [][]byte) {
-	if trusted := values[0][0] == 1; trusted {
-		r.value, r.result = cutoffTime(int64(binary.BigEndian.Uint64(values[1]))), &r.value
+	trusted := values[0][0] == 1
+	if !trusted {
+		return
 	}
+	micros := int64(binary.BigEndian.Uint64(values[1]))
+	r.value = cutoffTime(micros)
+	r.result = &r.value
 }

@@ -42,10 +42,10 @@ func (q *retryQueue) take(ctx context.Context, conn *pgxpool.Conn) ([]*entry, er
 	var others, waiting []*entry
 	b := s.begin()
 	b.Queue("select now()").QueryRow(func(r pgx.Row) error { return r.Scan(&now) })
-	read := q.backlog.nextRead()
+	read := q.backlog.planRead()
 	limit := q.backlog.batchSize
 	if len(read.topics) > 0 {
-		b.Queue(s.sql.dueOfTopics, s.subscriber, (limit+1)/2, read.topics, read.lanes, read.after).Query(collectRetries(&waiting))
+		b.Queue(s.sql.dueOfTopics, s.subscriber, (limit+1)/2, read.topics, read.limits, read.after).Query(collectRetries(&waiting))
 		limit = max(limit/2, 1)
 	}
 	b.Queue(s.sql.dueOfOthers, s.subscriber, limit, q.backlog.topics(), q.backlog.othersFrom).Query(collectRetries(&others))
@@ -112,8 +112,11 @@ func (q *retryQueue) settle(b *pgx.Batch, entries []*entry, _ []*call) {
 
 // settleUnsent handles a retry that got no call, after n other lanes of its batch have remained.
 func (q *retryQueue) settleUnsent(b *pgx.Batch, e *entry, n int) {
-	if q.store.features().canSkipTopics() && q.backlog.wait(e) {
-		return
+	if q.store.features().canSkipTopics() {
+		q.backlog.markWaiting(e)
+		if q.backlog.mayStayDue(e) {
+			return
+		}
 	}
 	e.postponed = true
 	b.Queue(q.store.sql.postpone, e.ctid, q.postponement(e, n).Seconds())

@@ -7,30 +7,38 @@ import (
 )
 
 const (
-	// retryCommitLag is how long after its due time a retry is expected to be visible at the latest.
+	// retryCommitLag is how long after its due time a retry is expected to be committed, at the latest.
 	retryCommitLag = 2 * time.Second
-	// minSeekInterval is the shortest time between the queries that find the retries that were later than that.
+	// minSeekInterval is the shortest time between two seeks; see retryBacklog.othersFrom.
 	minSeekInterval = time.Second
 	// lookAheadInterval is the time between reads that look for another target in a waiting topic.
 	lookAheadInterval = time.Second
 )
 
-// retryBacklog lists the topics that have more due retries than their target can take. A batch reads
-// the due retries of all other topics, and of each waiting topic only as many as its target can take.
-// The rest stay due in failed_messages, and cost neither a read nor a write.
+// retryBacklog lists the waiting topics: those with more due retries than their target can take. A
+// target is what the publisher sends to and what can fail by itself, such as a queue or a partition.
+// A batch reads the due retries of all other topics, and of each waiting topic only as many as its
+// target can take. The rest stay due in failed_messages, and cost neither a read nor a write.
 //
 // That works if all events of a topic have one target. A topic with several targets is read at full
 // speed instead, and the retries that cannot be sent are postponed to make room for its other targets.
 //
-// The backlog is only a filter: the query itself keeps the order of a lane. The retry poller owns it.
+// A lane is the events of one topic and key. The queries select a lane by its first event, so a
+// limit on retries counts lanes, and no decision of the backlog can change the order within one.
+//
+// The retry poller owns the backlog. It is not safe for concurrent use.
 type retryBacklog struct {
 	targets   *targets
 	batchSize int
 
-	waiting    map[string]*waitingTopic
-	othersFrom time.Time // no retry of a topic that is not waiting is due before it
-	nextSeek   time.Time // when othersFrom must be computed again
-	nextLook   time.Time
+	waiting map[string]*waitingTopic // by topic
+
+	// othersFrom is the due time at which the read of the other topics begins, so that it need not pass
+	// the older retries of the waiting topics. Each read advances it. A retry that is committed late can
+	// lie before it, so retryQueue.seek regularly asks the database for the correct value.
+	othersFrom time.Time
+	nextSeek   time.Time // when the next seek is due; zero forces one before the next read
+	nextLook   time.Time // when planRead may next look ahead
 }
 
 type waitingTopic struct {
@@ -41,14 +49,14 @@ type waitingTopic struct {
 // topicRead asks for the first due retries of some waiting topics. The slices are parallel.
 type topicRead struct {
 	topics []string
-	lanes  []int64     // how many retries to read
+	limits []int64     // how many retries to read
 	after  []time.Time // retries that were due until then are skipped
 	ahead  string      // the topic that is read to look for other targets, if any
 }
 
-func (r *topicRead) add(topic string, lanes int, after time.Time) {
+func (r *topicRead) add(topic string, limit int, after time.Time) {
 	r.topics = append(r.topics, topic)
-	r.lanes = append(r.lanes, int64(lanes))
+	r.limits = append(r.limits, int64(limit))
 	r.after = append(r.after, after)
 }
 
@@ -64,8 +72,11 @@ func (b *retryBacklog) anyReady() bool {
 	return false
 }
 
-// nextRead returns what the next batch reads of the waiting topics: at most half a batch.
-func (b *retryBacklog) nextRead() topicRead {
+// planRead returns what the next batch reads of the waiting topics: at most half a batch.
+//
+// A topic whose target can take nothing may have retries for another target further back. So once per
+// lookAheadInterval, planRead gives the remaining room to such a topic, and advances nextLook.
+func (b *retryBacklog) planRead() topicRead {
 	var r topicRead
 	room := (b.batchSize + 1) / 2
 	for topic, w := range b.waiting { // in random order, which is fair
@@ -76,10 +87,11 @@ func (b *retryBacklog) nextRead() topicRead {
 		if b.targets.topics.hasOnly(topic, w.target) {
 			lanes = b.targets.freeLanes(w.target)
 		}
+		mayHaveOtherTargets := w.target != topic // a target that is named after its topic is the only one
 		if lanes > 0 {
 			r.add(topic, min(lanes, room), time.Time{})
 			room -= min(lanes, room)
-		} else if w.target != topic && time.Now().After(b.nextLook) {
+		} else if mayHaveOtherTargets && time.Now().After(b.nextLook) {
 			r.add(topic, room, w.lookedAt)
 			r.ahead = topic
 			room = 0
@@ -89,7 +101,8 @@ func (b *retryBacklog) nextRead() topicRead {
 	return r
 }
 
-// finishRead records that r has found entries. A topic without due retries stops waiting.
+// finishRead records that r has found entries, which are sorted by due time within each topic. A
+// topic without due retries stops waiting.
 func (b *retryBacklog) finishRead(r topicRead, entries []*entry) {
 	lastDue := map[string]time.Time{}
 	for _, e := range entries {
@@ -100,7 +113,8 @@ func (b *retryBacklog) finishRead(r topicRead, entries []*entry) {
 		if topic == r.ahead && found {
 			b.waiting[topic].lookedAt = due
 		}
-		// The read may have ended at its size limit. Then the topic waits again after the next seek.
+		// The read's limit in bytes may have cut off the topic's retries. Removing it is still safe:
+		// after the seek, they are read with the other topics, and the topic is marked as waiting again.
 		if topic != r.ahead && !found {
 			delete(b.waiting, topic)
 			b.nextSeek = time.Time{}
@@ -108,7 +122,8 @@ func (b *retryBacklog) finishRead(r topicRead, entries []*entry) {
 	}
 }
 
-// finishOthers records that a read of the other topics has found entries, at the database's time now.
+// finishOthers records that a read of the other topics has found entries, sorted by due time, at the
+// database's time now.
 func (b *retryBacklog) finishOthers(entries []*entry, now time.Time) {
 	b.othersFrom = now.Add(-retryCommitLag)
 	if len(entries) > 0 && entries[0].due.Before(b.othersFrom) {
@@ -116,12 +131,17 @@ func (b *retryBacklog) finishOthers(entries []*entry, now time.Time) {
 	}
 }
 
-// wait makes the topic of an unsent retry wait. It reports whether the retry may stay due.
-func (b *retryBacklog) wait(e *entry) bool {
+// markWaiting records that the target of the retry e could not take it.
+func (b *retryBacklog) markWaiting(e *entry) {
 	if b.waiting[e.Topic] == nil {
 		b.waiting[e.Topic] = &waitingTopic{target: e.target.Name}
 		b.nextSeek = time.Time{}
 	}
+}
+
+// mayStayDue reports whether e, which was passed to markWaiting, delays no other target by staying
+// due. Otherwise the caller must postpone it.
+func (b *retryBacklog) mayStayDue(e *entry) bool {
 	target := b.waiting[e.Topic].target
 	return target == e.target.Name && b.targets.topics.hasOnly(e.Topic, target)
 }

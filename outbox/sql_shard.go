@@ -1,6 +1,13 @@
 package outbox
 
-// This file has the statements that read and delete the rows of one shard.
+// This file has the statements that read and delete the rows of one shard. The function placeholders
+// replaces the names in braces. The comments use these terms:
+//
+//   - A lane is the events of one topic and key, which must be published in the order of seq.
+//   - A held event is one that the dispatcher has read and remembers, because its target could not
+//     take it. Scans leave it out, and rereadSQL reads it when the target has room.
+//   - The epoch is a text that changes with a restart, a failover or a rewrite of the table. Positions
+//     that the dispatcher remembers are valid only within one epoch.
 
 // lockSQL tries to lock a shard, and passes the result to readSQL in a setting. It is separate so that
 // the snapshot of readSQL includes the previous holder's deletes. Parameters: lock, epoch.
@@ -14,19 +21,39 @@ const awaitLockSQL = `select pg_advisory_xact_lock({outbox oid}::oid::int4, $1::
 // the primary key can be used.
 const keyedEvents = `shard = any (array(select generate_series(0, $2::int4 - 1)::int2)) and destination = $1::text and aggregateid is not null`
 
-// scanSources selects the rows of each kind of scan, in the order of seq. Parameters: shard,
-// destination, lowest seq, seqs to skip, topics, limit.
+// scanSources selects the rows of each kind of scan, in the order of seq. The parameters are:
 //
-// The index outbox_topic holds the hashes of shard and topic, and then "seq - 0". Only that index can
-// deliver the order "seq - 0", and only the primary key the order "seq".
+//	$1 shard
+//	$2 destination
+//	$3 the lowest seq to read
+//	$4 the seqs of held events
+//	$5 the topics to skip or, for oneTopic, the topic to read
+//	$6 limit
+//
+// The table has two indexes, and the "order by" of a statement decides which one the planner uses.
+// Only the primary key delivers the order "seq". Only the following index delivers "seq - 0":
+//
+//	outbox_topic (hashtextextended(destination, shard), hashtextextended(aggregatetype, 0), (seq - 0))
 var scanSources = [scanKinds]string{
+	// inOrder is the usual scan. It walks the primary key, and so must pass each row of a skipped topic.
 	inOrder: `select ctid, * from {outbox}
 		where shard = $1::int2 and destination = $2::text and seq >= $3::int8 and ` + notHeld + `
 			and aggregatetype not in (select unnest($5::text[]))
 		order by seq limit $6::int4`,
 
-	// This finds the first row of each topic in the shard, reads on in the topics that are not skipped, and
-	// merges their rows. Among the topics whose first row is unread, only the oldest can reach the result.
+	// byTopics returns the same rows without passing those of skipped topics. It is chosen when they
+	// are the majority. Its steps are:
+	//
+	//   - heads finds the first row of each topic in the shard, with one index lookup per topic.
+	//   - topics drops the skipped ones, and notes whether the first row is unread: at or after $3, and
+	//     not held.
+	//   - candidates keeps the topics that can contribute one of the first $6 rows. Of those with an
+	//     unread first row, these are the $6 oldest. The others all stay, because their first unread
+	//     row is not known yet.
+	//   - first reads up to $6 seqs of each candidate, and keeps the lowest $6.
+	//   - event fetches those rows by primary key, which checks the real shard and destination.
+	//
+	// Two topics with the same hash count as one here.
 	byTopics: `with recursive heads as ((` + firstOfTopic + byTopicHash + `)
 			union all select next.* from heads, lateral (` + firstOfTopic + ` and ` + topicHash + ` > heads.hash` + byTopicHash + `) next),
 		topics as (select hash, seq, seq >= $3::int8 and ` + notHeld + ` as unread from heads
@@ -37,6 +64,8 @@ var scanSources = [scanKinds]string{
 				order by seq limit $6::int4) first,
 			lateral (select ctid, * from {outbox} where shard = $1::int2 and destination = $2::text and seq = first.seq limit 1) event`,
 
+	// oneTopic reads a skipped topic once its target has room. The second line of conditions excludes
+	// rows whose hashes are equal by chance. "+ 0" and "|| ''" keep the primary key out of the plan.
 	oneTopic: `select ctid, * from {outbox}
 		where ` + unreadInIndex + ` and ` + topicHash + ` = hashtextextended(($5::text[])[1], 0)
 			and aggregatetype = ($5::text[])[1] and shard + 0 = $1::int2 and destination || '' = $2::text
@@ -62,12 +91,16 @@ from (select *, sum(size) over (rows unbounded preceding) as total
 where total - size < {bytes}`
 }
 
-// listSQL returns the seq values of the rows that readSQL would read.
+// listSQL returns the seq values of a scan. It needs no lock and ignores the size of a batch, so it
+// lists at least the rows that readSQL would read at that moment.
 func listSQL(source string) string { return `select array(select seq from (` + source + `) unread)` }
 
-// obstaclesSQL follows the reads of a batch. It reports whether any lane waits for a retry, and whether
-// the sequence is behind an event with a key, which protects the order between two sequence checks.
-// Parameters: subscriber, shard, destination.
+// obstaclesSQL follows the reads of a batch. Parameters: subscriber, shard, destination. Its columns are:
+//
+//  1. Whether any lane has a failed event. If none has, the batch need not look for blocked events.
+//  2. Whether an event with a key has a higher seq than the sequence has issued, as after a restore of
+//     the rows without the sequence. A later event of that key would get a lower seq and overtake it,
+//     so the batch publishes nothing.
 const obstaclesSQL = `select (select count(*) > 0 from (` + firstOfLanes + byLane + `) head),
 	exists (select from {outbox} where shard = $2::int2 and destination = $3::text and aggregateid is not null
 		and seq > (select last_value - (not is_called)::int from {sequence}))`

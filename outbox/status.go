@@ -20,7 +20,8 @@ type Backlog struct {
 	Topic       string `json:"topic"`
 	// Waiting counts the events that wait for a dispatcher or a paused target, or are in flight.
 	Waiting int64 `json:"waiting"`
-	// Retrying counts the failed events that will be retried, and the events they block.
+	// Retrying counts the failed events that will be retried, and the events that wait for an earlier
+	// failed event of their key, even a refused one.
 	Retrying int64 `json:"retrying"`
 	// Refused counts the events that are set aside until an operator retries or discards them.
 	Refused int64 `json:"refused"`

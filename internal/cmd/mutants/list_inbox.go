@@ -72,7 +72,7 @@ var inboxMutants = []mutant{
 	{"inbox: replay passes the pipelined retention cutoff", "inbox/horizon.go",
 		"return *attempt.DeletedBefore, nil", "return time.Time{}, nil", "./inbox", "DeletedRecordIsLate"},
 	{"inbox: replay passes a cutoff from an old snapshot", "inbox/horizon.go",
-		"case err != nil || current:", "case true:", "./inbox", "WaitsForCleaner"},
+		"if trusted {", "if trusted || true {", "./inbox", "WaitsForCleaner"},
 	{"inbox: replay passes its position record", "inbox/claim.go",
 		" && !applied)", " && (true || applied))", "./inbox", "RetriedWithoutID"},
 	{"inbox: replay leaves no position record", "inbox/session_claim.go",

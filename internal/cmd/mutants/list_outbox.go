@@ -41,7 +41,7 @@ var outboxMutants = []mutant{
 	{"outbox: calls start without a limit", "outbox/targets.go",
 		"min(limit-s.calls, t.freeCalls())", "limit - s.calls", "./outbox", "CallsAreAdmitted"},
 	{"outbox: waiting retries are rewritten", "outbox/queue_retry.go",
-		" && q.backlog.wait(e) {", " && false {", "./outbox", "WaitingRetries"},
+		"if q.backlog.mayStayDue(e) {", "if false {", "./outbox", "WaitingRetries"},
 	{"outbox: the backlog of a paused target is read", "outbox/shard_reader.go",
 		"if p.main != nil && canSkip {", "if false {", "./outbox", "BacklogOfAPausedTarget"},
 	{"outbox: a blocked key slows the scan of its topic", "outbox/shard_reader.go",
