@@ -47,7 +47,7 @@ func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Atte
 	}
 	state := in.stateOf(attempt.Subscriber)
 	state.cutoffReadable.Store(readable)
-	state.hasHorizon.Store(true) // later claims read the cutoff; see cutoffReader
+	state.claimsReadCutoff.Store(true) // see cutoffReader
 	if !readable {
 		return time.Time{}, nil
 	}
@@ -69,10 +69,10 @@ func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Atte
 	return cutoffTime(micros), in.checkNotReplaced(ctx, tx, attempt)
 }
 
-// checkNotReplaced returns ErrContention if the claim replaced a record that was deleted after the
-// transaction took its snapshot. The snapshot then shows both records, so the lookup returns more rows
-// than there are IDs. If the claim replaced none, the newer deletions do not concern these messages,
-// and the snapshot's outdated cutoff is good enough.
+// checkNotReplaced returns ErrContention if the claim inserted a record for an ID whose old record a
+// cleaner deleted after tx took its snapshot. The snapshot then shows the old row and the new one, so
+// selecting the records returns more rows than there are IDs. Otherwise the newer deletions do not
+// concern these messages, and the snapshot's outdated cutoff is good enough.
 func (in *Inbox) checkNotReplaced(ctx context.Context, tx pgx.Tx, attempt txguard.Attempt) error {
 	ids := make([]string, len(attempt.Messages))
 	for i, m := range attempt.Messages {
@@ -103,7 +103,7 @@ func newCutoffStatements(cfg Config) cutoffStatements {
 	table := pgx.Identifier{cfg.Schema, "retention"}.Sanitize()
 	trusted := "true" // at READ COMMITTED the statement's snapshot is newer than the claim
 	if cfg.Isolation != pgx.ReadCommitted {
-		trusted = "bool_and(xmax = 0) is not false" // no cleaner has updated the row since the snapshot
+		trusted = "bool_and(xmax = 0) is not false" // no cleaner has updated the row since the snapshot, or there is no row
 	}
 	return cutoffStatements{
 		table: table,
@@ -130,7 +130,8 @@ func cutoffTime(micros int64) time.Time {
 }
 
 // cutoffReader reads the cutoff after each claim of a session. A cleaner raises the cutoff in the
-// transaction that deletes records, so a separate, later statement covers all that the claim missed.
+// transaction that deletes records. So if a claim finds no record because it was deleted, a separate,
+// later statement sees the raised cutoff.
 type cutoffReader struct {
 	statement pipeline.Statement // its SQL is empty if the subscriber has no Horizon
 	value     time.Time
@@ -139,7 +140,7 @@ type cutoffReader struct {
 
 // outdated reports whether configure would select another statement.
 func (r *cutoffReader) outdated(sql *cutoffStatements, state *subscriberState) bool {
-	return state.hasHorizon.Load() && r.statement.SQL != sql.statementFor(state).SQL
+	return state.claimsReadCutoff.Load() && r.statement.SQL != sql.statementFor(state).SQL
 }
 
 // configure selects the statement for the following claims.

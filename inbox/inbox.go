@@ -115,10 +115,10 @@ type subscriberState struct {
 
 	exactHorizon atomic.Pointer[horizon.Exact] // set by Check
 
-	hasHorizon     atomic.Bool // claims also read the retention cutoff
-	cutoffReadable atomic.Bool // the retention table existed and was readable when last checked
-	hasPositions   atomic.Bool // claims also look up position records
-	failuresHidden atomic.Bool // see checkRowSecurity
+	claimsReadCutoff atomic.Bool // set by the first call of DeletedBefore
+	cutoffReadable   atomic.Bool // the retention table existed and was readable when last checked
+	hasPositions     atomic.Bool // claims also look up position records
+	failuresHidden   atomic.Bool // see checkRowSecurity
 }
 
 func (in *Inbox) stateOf(subscriber string) *subscriberState {

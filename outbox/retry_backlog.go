@@ -22,6 +22,8 @@ const (
 //
 // That works if all events of a topic have one target. A topic with several targets is read at full
 // speed instead, and the retries that cannot be sent are postponed to make room for its other targets.
+// Only the publisher knows an event's target, so targets.topics learns them from each batch, and its
+// hasOnly means that no other target has been seen so far.
 //
 // A lane is the events of one topic and key. The queries select a lane by its first event, so a
 // limit on retries counts lanes, and no decision of the backlog can change the order within one.
@@ -43,14 +45,14 @@ type retryBacklog struct {
 
 type waitingTopic struct {
 	target   string
-	lookedAt time.Time // the retries that were due until then have no other target
+	lookedAt time.Time // the retries that are due at or before it have no other target
 }
 
 // topicRead asks for the first due retries of some waiting topics. The slices are parallel.
 type topicRead struct {
 	topics []string
 	limits []int64     // how many retries to read
-	after  []time.Time // retries that were due until then are skipped
+	after  []time.Time // retries that are due at or before it are skipped
 	ahead  string      // the topic that is read to look for other targets, if any
 }
 
@@ -87,7 +89,7 @@ func (b *retryBacklog) planRead() topicRead {
 		if b.targets.topics.hasOnly(topic, w.target) {
 			lanes = b.targets.freeLanes(w.target)
 		}
-		mayHaveOtherTargets := w.target != topic // a target that is named after its topic is the only one
+		mayHaveOtherTargets := w.target != topic // brokers.Target reserves that name for a topic's only target
 		if lanes > 0 {
 			r.add(topic, min(lanes, room), time.Time{})
 			room -= min(lanes, room)
@@ -123,7 +125,7 @@ func (b *retryBacklog) finishRead(r topicRead, entries []*entry) {
 }
 
 // finishOthers records that a read of the other topics has found entries, sorted by due time, at the
-// database's time now.
+// database's time now. The next read begins no later than the first entry, which may still be due.
 func (b *retryBacklog) finishOthers(entries []*entry, now time.Time) {
 	b.othersFrom = now.Add(-retryCommitLag)
 	if len(entries) > 0 && entries[0].due.Before(b.othersFrom) {

@@ -6,6 +6,9 @@ package outbox
 //   - A lane is the events of one topic and key, which must be published in the order of seq.
 //   - A held event is one that the dispatcher has read and remembers, because its target could not
 //     take it. Scans leave it out, and rereadSQL reads it when the target has room.
+//   - A skipped topic has more such events than the dispatcher remembers. Only oneTopic reads it.
+//   - A failed event has moved to failed_messages, and blocks the later events of its lane.
+//   - A lock is the integer that shardQueue.lockID derives from the destination and the shard.
 //   - The epoch is a text that changes with a restart, a failover or a rewrite of the table. Positions
 //     that the dispatcher remembers are valid only within one epoch.
 
@@ -53,7 +56,8 @@ var scanSources = [scanKinds]string{
 	//   - first reads up to $6 seqs of each candidate, and keeps the lowest $6.
 	//   - event fetches those rows by primary key, which checks the real shard and destination.
 	//
-	// Two topics with the same hash count as one here.
+	// The result differs only if two topics have the same 64-bit hash, and one is skipped. The other is
+	// then skipped too. "limit 1" in a lateral subquery makes the planner look up each row separately.
 	byTopics: `with recursive heads as ((` + firstOfTopic + byTopicHash + `)
 			union all select next.* from heads, lateral (` + firstOfTopic + ` and ` + topicHash + ` > heads.hash` + byTopicHash + `) next),
 		topics as (select hash, seq, seq >= $3::int8 and ` + notHeld + ` as unread from heads
@@ -95,9 +99,10 @@ where total - size < {bytes}`
 // lists at least the rows that readSQL would read at that moment.
 func listSQL(source string) string { return `select array(select seq from (` + source + `) unread)` }
 
-// obstaclesSQL follows the reads of a batch. Parameters: subscriber, shard, destination. Its columns are:
+// obstaclesSQL runs after the reads of a batch. Parameters: subscriber, shard, destination. Its columns are:
 //
-//  1. Whether any lane has a failed event. If none has, the batch need not look for blocked events.
+//  1. Whether failed_messages has an event that blocks a lane. If not, the batch need not look for
+//     blocked events.
 //  2. Whether an event with a key has a higher seq than the sequence has issued, as after a restore of
 //     the rows without the sequence. A later event of that key would get a lower seq and overtake it,
 //     so the batch publishes nothing.
@@ -111,13 +116,15 @@ const rereadSQL = `select event.* from unnest($3::int8[]) with ordinality held (
 		from {outbox} where shard = $1::int2 and destination = $2::text and seq = held.seq limit 1) event
 where current_setting('ackafter.shard_locked')::bool order by n`
 
-// locateSQL returns the ctid of each event, or an empty string. Another event can have its seq after
-// a failover or a repair of the sequence. Parameters: shard, destination, seqs, IDs, epoch.
+// locateSQL finds the rows of events again, when a slow publish has outlasted the transaction that read
+// them. It returns each ctid, or an empty string if the row is gone or the epoch has changed. It compares
+// the ID, because a failover or a repair of the sequence can give the same seq to another event.
+// Parameters: shard, destination, seqs, IDs, epoch.
 const locateSQL = `select coalesce((select ctid::text from {outbox}
 	where shard = $1::int2 and destination = $2::text and seq = sent.seq and id = sent.id and (select ` + epochSQL + ` = $5::text)), '')
 from unnest($3::int8[], $4::text[]) with ordinality sent (seq, id, n) order by n`
 
-// removeSQL deletes a batch by ctid: a range of seq would include late commits, and a list may scan
-// the whole shard. The bound on seq protects a new row that reuses a ctid, and "+ 0" keeps the index
-// out of the plan. Parameters: ctids, their highest seq.
+// removeSQL deletes a batch by ctid. A range of seq would include late commits, and with a list of seqs
+// the planner may scan the whole shard. The bound on seq protects a new row that reuses a ctid, and
+// "+ 0" keeps the index out of the plan. Parameters: ctids, their highest seq.
 const removeSQL = `delete from {outbox} where ctid = any ($1::text[]::tid[]) and seq + 0 <= $2::int8`
