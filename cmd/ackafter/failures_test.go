@@ -33,6 +33,7 @@ func TestBulkChangesMatchCase(t *testing.T) {
 	s.requireOutput(2, "failures retry --error EOF", "differ in case: 2")
 	s.run(0, "failures retry --error EOF --yes")
 	require.Equal(t, 1, s.Due())
+	s.requireOutput(0, "failures retry --error EOF", "already due")
 	s.requireOutput(0, "failures retry --error EOF --ignore-case --yes", "queued for retry: 2")
 	s.requireOutput(0, "failures discard --error EOF --note test --yes", "discarded: 1")
 	s.requireOutput(0, "failures restore --error eof --yes", "restored: 0")

@@ -86,6 +86,9 @@ func retryAll(ctx context.Context, c *invocation, f failures.Filter, yes bool) e
 		} else {
 			t.linef("Messages that would be queued for retry: %d", done.Messages)
 		}
+		if done.Messages == 0 {
+			t.row("Messages that are already due, or blocked by an earlier one, need no retry and are not counted.")
+		}
 		if f.Reasons == nil {
 			t.row("Only the reasons failed and permanent are included. Select others with --reason.")
 		}

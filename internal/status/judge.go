@@ -318,7 +318,7 @@ func (j *subscriberJudge) blockedWorkers() {
 			condition = "waiting" // an operator's pause has its own finding
 		}
 		text := fmt.Sprintf("the %s on %s has been %s for %s: %s", j.noun(), w.Process(), condition, Span(seconds(w.StateSeconds)), w.Reason)
-		j.add(level, WorkerBlocked, text+j.others(len(blocked)), "It continues by itself once the cause is removed.")
+		j.add(level, WorkerBlocked, text+j.others(len(blocked)), "It continues by itself when that wait ends. If it does not, its log names the cause.")
 		return
 	}
 	if i := slices.IndexFunc(j.Workers, func(w Worker) bool { return w.Presence == Alive && w.Unstored > 0 }); i >= 0 {
@@ -430,5 +430,5 @@ func (j *subscriberJudge) onlyBlocked() {
 		level = Warning
 	}
 	text := j.items(s.Blocked, "was", "were") + " blocked by an earlier one with the same key, and will be processed in order"
-	j.add(level, Retrying, text, "")
+	j.add(level, Retrying, text, "Running workers need no help with that: the number should fall.")
 }

@@ -74,7 +74,7 @@ func (r *reader) begin(ctx context.Context) (err error) {
 		return err
 	}
 	if !r.catalog.HasTable("failed_messages") {
-		return fmt.Errorf("schema %q has no tables: run `ackafter migrate`, or choose another schema: %w", r.schema, migrations.ErrOutdated)
+		return fmt.Errorf("schema %q: %w: run `ackafter migrate`, or choose another schema", r.schema, migrations.ErrOutdated)
 	}
 	r.layout, err = layout.Read(ctx, r.tx, r.schema)
 	if err != nil {

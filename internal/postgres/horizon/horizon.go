@@ -63,7 +63,8 @@ where horizon >= $1::interval order by horizon desc limit 1`, keep).Scan(&subscr
 		return err
 	}
 	return fmt.Errorf("retention.Config.Keep is %v, and the subscriber %q has a consumer.Config.Horizon of %v, so %w: "+
-		"keep rows longer, or first start its workers with a shorter Horizon; if it no longer runs, delete its row from %s",
+		"keep rows longer, or first start its workers with a shorter Horizon (in an app, a shorter ackafter.Config.Keep); "+
+		"if it no longer runs, delete its row from %s",
 		keep, subscriber, time.Duration(horizon), ErrConflict, table)
 }
 
