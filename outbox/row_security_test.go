@@ -12,10 +12,12 @@ import (
 
 func TestRowSecurityThatAffectsEventsIsReported(t *testing.T) {
 	t.Parallel()
+	// The policies that hide events allow inserts. Otherwise moving the due event would fail too, and
+	// Health could report either problem.
 	for name, c := range map[string]struct{ table, policy, reason string }{
 		"no read policy":   {"outbox", "for insert with check (true)", "row-level security"},
-		"tenant policy":    {"outbox", "using (aggregatetype = current_setting('app.tenant', true))", "hides events in"},
-		"session policy":   {"outbox", "using (current_setting('app.admin', true) = 'on')", "hides events in"},
+		"tenant policy":    {"outbox", "using (aggregatetype = current_setting('app.tenant', true)) with check (true)", "hides events in"},
+		"session policy":   {"outbox", "using (current_setting('app.admin', true) = 'on') with check (true)", "hides events in"},
 		"no delete policy": {"outbox", "for select using (true)", "deleting"},
 		"scheduled":        {"outbox_scheduled", "for insert with check (true)", "outbox_scheduled"},
 		"retries":          {"failed_messages", "using (topic = 'other')", "failed_messages"},
