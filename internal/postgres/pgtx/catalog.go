@@ -76,11 +76,19 @@ func (c Catalog) HasColumn(table, column string) bool {
 }
 
 // Can reports whether table exists and the role has privilege on it. The privilege is either for the
-// whole table, such as "update", or for one column, such as "update (state)".
+// whole table, such as "update", or for one column, such as "update (state)", which must exist.
 func (c Catalog) Can(privilege, table string) bool {
 	onTable, _, _ := strings.Cut(privilege, " ")
 	held := c.tables[table].privileges
-	return slices.Contains(held, privilege) || slices.Contains(held, onTable)
+	return c.hasSubject(privilege, table) && (slices.Contains(held, privilege) || slices.Contains(held, onTable))
+}
+
+// hasSubject reports whether the table or column exists to which privilege applies.
+func (c Catalog) hasSubject(privilege, table string) bool {
+	if _, column, found := strings.Cut(privilege, " "); found {
+		return c.HasColumn(table, strings.Trim(column, "()"))
+	}
+	return c.HasTable(table)
 }
 
 // Allows reports whether [Catalog.Can] is true for every privilege in g.

@@ -16,8 +16,11 @@ import (
 // ErrPrivileges is wrapped by the error of [CheckPrivileges]. It matches pgerr.IsConfig.
 var ErrPrivileges = pgerr.NewConfigError("the role lacks privileges")
 
-// errNoTable is wrapped by the error of [CheckPrivileges] if a table does not exist.
-var errNoTable = pgerr.NewConfigError("a table is missing")
+// The error of [CheckPrivileges] wraps one of these if the schema needs a migration.
+var (
+	errNoTable  = pgerr.NewConfigError("a table is missing")
+	errNoColumn = pgerr.NewConfigError("a column is missing")
+)
 
 const migrateRemedy = "call migrations.Apply, or run `ackafter migrate`"
 
@@ -69,12 +72,21 @@ func CheckPrivileges(ctx context.Context, db Querier, schema string, needed Gran
 }
 
 // Check returns nil if the role has the needed privileges. If not, the error wraps [ErrPrivileges]
-// and lists the GRANT statements to run. If a table is missing, the error says to migrate. Both
+// and lists the GRANT statements to run. If a table or column is missing, the error says to migrate. Both
 // errors match pgerr.IsConfig.
 //
 // Unlike [Catalog.Allows], Check accepts a privilege on any one column in place of that on the table,
 // because it can be all that a statement needs.
 func (c Catalog) Check(needed Grants) error {
+	return c.check(needed, func(privilege, table string) bool {
+		return c.Can(privilege, table) || c.canOnAnyColumn(privilege, table)
+	})
+}
+
+// Explain returns the reason why [Catalog.Allows] is false, as an error of [Catalog.Check].
+func (c Catalog) Explain(needed Grants) error { return c.check(needed, c.Can) }
+
+func (c Catalog) check(needed Grants, can func(privilege, table string) bool) error {
 	var statements []string
 	if !c.usage {
 		statements = append(statements, fmt.Sprintf("grant usage on schema %s to %s;", c.quoted, c.role))
@@ -83,7 +95,10 @@ func (c Catalog) Check(needed Grants) error {
 		if !c.HasTable(name) {
 			return fmt.Errorf("%w, %s: %s", errNoTable, pgx.Identifier{c.schema, name}.Sanitize(), migrateRemedy)
 		}
-		missing := slices.DeleteFunc(needed.On(name), func(p string) bool { return c.Can(p, name) || c.canOnAnyColumn(p, name) })
+		missing := slices.DeleteFunc(needed.On(name), func(p string) bool { return can(p, name) })
+		if slices.ContainsFunc(missing, func(p string) bool { return !c.hasSubject(p, name) }) {
+			return fmt.Errorf("%w in %s: %s", errNoColumn, pgx.Identifier{c.schema, name}.Sanitize(), migrateRemedy)
+		}
 		if len(missing) > 0 {
 			statements = append(statements,
 				fmt.Sprintf("grant %s on %s.%s to %s;", strings.Join(missing, ", "), c.quoted, c.tables[name].quoted, c.role))
