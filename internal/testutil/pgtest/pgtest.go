@@ -1,4 +1,15 @@
 // Package pgtest gives each test a separate schema on a real PostgreSQL server.
+//
+// Creating and dropping the tables would dominate the cost of most tests. After a test, a schema on
+// the shared server is therefore emptied and kept as a spare for any process with the same
+// migrations. A test cannot tell a spare from a new schema:
+//
+//   - The tables and functions that a test added are dropped. After any other change to the
+//     catalog, including planner statistics, the whole schema is dropped.
+//   - Used tables are truncated, and sequences and statistics counters are reset.
+//   - Each test gets a new schema name, so the statements of an abandoned goroutine or process fail.
+//
+// A database holds at most 32 spares, named test_spare_*. make test drops them when it ends.
 package pgtest
 
 import (
@@ -11,11 +22,16 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/testutil/checkout"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/migrations"
 )
+
+// timeout bounds the preparation of a schema, and its release.
+const timeout = 30 * time.Second
 
 // DB is a migrated schema and a pool with an empty search_path.
 type DB struct {
@@ -42,7 +58,7 @@ func StartServer(t testing.TB, config servers.PostgreSQLConfig) *servers.Postgre
 	return server
 }
 
-// New returns a fresh schema on the shared server, dropped when the test ends.
+// New returns an empty schema on the shared server, which exists until the test ends.
 func New(t testing.TB) *DB {
 	t.Helper()
 	return On(t, URL(t))
@@ -55,7 +71,7 @@ func On(t testing.TB, url string) *DB {
 }
 
 // ForMessages is like On but omits the webhook, idempotency and steps tables, except in a full
-// run. Creating tables dominates the cost of a small test.
+// run. That lowers the cost of a test whose schema cannot be reused.
 func ForMessages(t testing.TB, url string) *DB {
 	t.Helper()
 	without := testmain.Size([]string{"webhooks", "idempotency", "steps"}, nil)
@@ -71,47 +87,59 @@ func WithoutFeatures(t testing.TB) *DB {
 // migrationSet returns the migration files for a schema.
 type migrationSet func(schema string) (fs.FS, error)
 
-// migrate runs all files in one round trip, avoiding the catalog queries of migrations.Apply.
-func (db *DB) migrate(ctx context.Context, all []migrationSet, without []string) error {
+// migrationSQL joins the files, so that they run in one round trip and without the catalog queries
+// of migrations.Apply.
+func migrationSQL(t testing.TB, schema string, all []migrationSet, without []string) string {
+	t.Helper()
 	var sql []byte
 	for _, open := range all {
-		files, err := open(db.Schema)
-		if err != nil {
-			return err
-		}
+		files, err := open(schema)
+		require.NoError(t, err)
 		names, _ := fs.Glob(files, "*.up.sql") // fails only for a bad pattern
 		for _, name := range names {
 			if slices.ContainsFunc(without, func(feature string) bool { return strings.Contains(name, feature) }) {
 				continue
 			}
 			text, err := fs.ReadFile(files, name)
-			if err != nil {
-				return err
-			}
+			require.NoError(t, err)
 			sql = append(sql, text...)
 		}
 	}
-	_, err := db.Exec(ctx, string(sql))
-	return err
+	return string(sql)
 }
 
 func newSchema(t testing.TB, url string, without []string, all ...migrationSet) *DB {
 	t.Helper()
-	db := &DB{Pool: Pool(t, url), Schema: "test_" + strings.ToLower(rand.Text()[:12])}
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	pool := Pool(t, url)
+	t.Cleanup(pool.Close)
+	db := &DB{Pool: pool, Schema: newName()}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	if err := db.migrate(ctx, all, without); err != nil {
-		t.Fatal(err)
+	conn, err := pool.Acquire(ctx)
+	require.NoError(t, err)
+	defer conn.Release()
+
+	// Other servers and databases end with their test, so a spare would be of no use there. Only a
+	// superuser can read pg_statistic and reset the statistics counters.
+	shared, _ := checkout.Lookup("DATABASE_URL")
+	reusable := url == shared && conn.Conn().PgConn().ParameterStatus("is_superuser") == "on"
+	s := &schema{name: db.Schema, kind: kindOf(migrationSQL(t, migrations.DefaultSchema, all, without))}
+	t.Cleanup(func() { s.release(pool.Config().ConnConfig) })
+	if reusable && s.takeSpare(ctx, conn.Conn()) {
+		return db
 	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-		defer cancel()
-		// A server that the test has stopped has nothing to clean.
-		_, _ = db.Pool.Exec(ctx, "drop schema if exists "+db.Schema+" cascade")
-		db.Pool.Close()
-	})
+	_, err = conn.Exec(ctx, migrationSQL(t, s.name, all, without))
+	require.NoError(t, err)
+	if reusable {
+		s.baseline, err = readBaseline(ctx, conn.Conn(), s.name)
+		require.NoError(t, err)
+	}
 	return db
 }
+
+func newName() string { return "test_" + randomSuffix() }
+
+func randomSuffix() string { return strings.ToLower(rand.Text()[:12]) }
 
 // Pool returns a pool of at least eight connections with an empty search_path.
 // The caller closes it.
