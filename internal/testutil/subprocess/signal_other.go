@@ -1,0 +1,10 @@
+//go:build !unix
+
+package subprocess
+
+import (
+	"os/exec"
+	"syscall"
+)
+
+func signal(cmd *exec.Cmd, s syscall.Signal) error { return cmd.Process.Signal(s) }
