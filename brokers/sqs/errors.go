@@ -16,7 +16,7 @@ type errorClass int
 
 const (
 	rejected    errorClass = iota // any other client error, such as a missing queue
-	unavailable                   // no response, a server error, or invalid credentials
+	unavailable                   // no response, a server error, or missing or invalid credentials
 	throttled
 	forbidden
 	invalid // the content is not acceptable
@@ -24,7 +24,7 @@ const (
 
 func classify(err error) errorClass {
 	var api smithy.APIError
-	if !errors.As(err, &api) {
+	if !errors.As(err, &api) || failedBeforeSending(err) {
 		return unavailable
 	}
 	code := strings.TrimSuffix(strings.TrimPrefix(api.ErrorCode(), "AWS.SimpleQueueService."), "Exception")
@@ -43,6 +43,17 @@ func classify(err error) errorClass {
 		return unavailable
 	}
 	return rejected
+}
+
+// failedBeforeSending reports whether an operation failed without a response from SQS. Its error then
+// comes from the provider of the credentials, such as STS, and says nothing about the queue or the event.
+func failedBeforeSending(err error) bool {
+	var operation *smithy.OperationError
+	if !errors.As(err, &operation) {
+		return false
+	}
+	fromOtherService := errors.As(operation.Err, new(*smithy.OperationError))
+	return fromOtherService || !errors.As(operation.Err, new(*smithyhttp.ResponseError))
 }
 
 // isStaleHandle reports whether a request for a received message failed because the message or its
