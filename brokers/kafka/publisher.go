@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -117,7 +118,8 @@ func (p *Publisher) Target(m *consumer.Message) brokers.Target {
 // rejects it, the record gets the current time and Message.Time goes into [consumer.HeaderTime].
 //
 // An oversized batch is split. A single oversized or invalid record fails permanently. A missing
-// topic or permission is a failed attempt; Publish never creates topics.
+// topic or permission is a failed attempt, and so is a record that makes the broker close the
+// connection. Publish never creates topics.
 func (p *Publisher) Publish(ctx context.Context, ms []*consumer.Message) []error {
 	c := p.client.acquire(p.config)
 	defer p.client.release()
@@ -198,16 +200,33 @@ func (c *produceCall) write(ctx context.Context, to produceTarget, indexes []int
 			limit = len(records) + len(records)/4 + 1
 		case errors.Is(err, kafka.InvalidTimestamp) && maxSkew > 0:
 			maxSkew = 0 // the topic has a stricter limit: resend with the current time
-		case !consumer.IsPermanent(err):
+		case !consumer.IsPermanent(err) && !errors.Is(err, wire.ErrDisconnects):
 			c.fail(indexes, c.narrowOutage(ctx, to, err))
 			return
 		case len(records) > 1:
 			limit = len(records) / 2
 		default:
-			c.results[indexes[0]] = err
-			indexes = indexes[1:]
+			indexes = c.failFirst(indexes, err)
 		}
 	}
+}
+
+// failFirst records err for the first message, and returns those that may still be sent. Unless err is
+// permanent, that message is retried, and the later ones of its key must not overtake it.
+func (c *produceCall) failFirst(indexes []int, err error) (rest []int) {
+	c.results[indexes[0]] = err
+	key := c.ms[indexes[0]].Key
+	if consumer.IsPermanent(err) || len(key) == 0 {
+		return indexes[1:]
+	}
+	for _, i := range indexes[1:] {
+		if bytes.Equal(c.ms[i].Key, key) {
+			c.results[i] = brokers.ErrNotSent
+		} else {
+			rest = append(rest, i)
+		}
+	}
+	return rest
 }
 
 // narrowOutage turns an outage into back pressure if it affects only this partition, which is the
@@ -289,11 +308,15 @@ func withEventTime(headers []wire.Header, m *consumer.Message) []wire.Header {
 	return append(headers, wire.Header{Key: consumer.HeaderTime, Value: m.Time.UTC().AppendFormat(nil, time.RFC3339Nano)})
 }
 
-// explain classifies err: permanent if the record caused it, a failed attempt if the topic did, and
-// otherwise an outage. That includes wrong credentials, which must not use up an event's attempts.
+// explain classifies err: permanent if the broker blames the record, a failed attempt if the topic or
+// probably the record caused it, and otherwise an outage. That includes wrong credentials, which must
+// not use up an event's attempts.
 func (c *produceCall) explain(topic string, err error) error {
 	if err == nil {
 		return nil
+	}
+	if errors.Is(err, wire.ErrDisconnects) {
+		return fmt.Errorf("kafka: the event is probably larger than the broker accepts in a request (socket.request.max.bytes): %w", err)
 	}
 	var code kafka.Error
 	_ = errors.As(err, &code)

@@ -14,9 +14,6 @@ type throttles struct {
 }
 
 func (t *throttles) record(broker int32, delay time.Duration) {
-	if delay <= 0 {
-		return
-	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.until == nil {
