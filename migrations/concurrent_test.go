@@ -42,7 +42,7 @@ func applyTenAtOnce(t *testing.T, schema string, configure func(*pgxpool.Config)
 	for i, pool := range pools {
 		group.Go(func() {
 			<-start
-			errs[i] = Apply(testContext(t), pool, Config{Schema: schema})
+			errs[i] = Apply(testContext(t), pool, Config{Schema: schema, Strict: true})
 		})
 	}
 	close(start)

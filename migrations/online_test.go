@@ -55,7 +55,7 @@ func TestNoMigrationScansATableInItsTransaction(t *testing.T) {
 				"between goose's StatementBegin and StatementEnd:\n%s", m.name, indexes.Guard("create index steps_example on ackafter.steps (step);"))
 	}
 
-	require.NoError(t, Apply(testContext(t), pool, Config{Schema: schema}))
+	require.NoError(t, Apply(testContext(t), pool, Config{Schema: schema, Strict: true}))
 	require.Equal(t, indexDefinitions(t, pool, applied(t, pool, "small_")), indexDefinitions(t, pool, schema),
 		"Apply must build exactly the indexes that the guards have skipped")
 
@@ -106,7 +106,7 @@ func newUpgrade(t *testing.T) upgrade {
 	admin, name := connect(t), newSchema(t, "upgrade_")
 	run(t, admin, "create database "+name)
 	t.Cleanup(func() { run(t, admin, "drop database "+name+" with (force)") })
-	u := upgrade{cfg: Config{Schema: `it's "large"`}, database: func(cfg *pgxpool.Config) { cfg.ConnConfig.Database = name }}
+	u := upgrade{cfg: Config{Schema: `it's "large"`, Strict: true}, database: func(cfg *pgxpool.Config) { cfg.ConnConfig.Database = name }}
 	u.pool = connect(t, u.database, func(cfg *pgxpool.Config) { cfg.MaxConns = 4 })
 	for _, m := range loaded(t, u.cfg.Schema)[:Version+9] {
 		run(t, u.pool, m.up)

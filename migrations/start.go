@@ -10,12 +10,11 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/backoff"
-	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
-// Start is [Apply] for a program that must start promptly. It always installs the inbox tables, but
-// postpones two kinds of work, and logs that:
+// Start is [Apply] for a program that can finish the migrations while it runs. It always installs the
+// inbox tables. Unless Config.Strict is set, it postpones two kinds of work, and logs that:
 //
 //   - a [Feature] whose locks it cannot get within Config.LockTimeout, for example during a backup,
 //     and the features after it;
@@ -33,21 +32,21 @@ func Start(ctx context.Context, pool *pgxpool.Pool, cfg Config) (finish func(con
 	}
 	ctx, cancel := withTimeout(ctx, cfg)
 	defer cancel()
+	if cfg.Strict {
+		return nil, applyAll(ctx, pool, cfg, all)
+	}
 	f := finisher{pool: pool, cfg: cfg, all: all, interval: finishInterval}
 
-	// A caller with a short deadline also needs time for the rest of its startup.
-	deadline, _ := ctx.Deadline()
-	cfg.LockTimeout = min(cfg.LockTimeout, max(time.Until(deadline)/2, time.Millisecond))
-	failed, err := runPending(ctx, pool, cfg, all)
-	if failed.feature != "" && pgerr.IsContention(err) {
+	blocked, err := runUnblocked(ctx, pool, cfg, all)
+	if err != nil {
+		return nil, err
+	}
+	if blocked != nil {
 		cfg.Logger.WarnContext(ctx, "starting without optional migrations, because another session holds a lock that they need; retrying in the background",
-			"schema", cfg.Schema, "migration", failed.name, "error", err)
+			"schema", cfg.Schema, "error", blocked)
 		return f.run, nil
 	}
-	var unbuilt []string
-	if err == nil {
-		unbuilt, err = unbuiltIndexes(ctx, pool, cfg, all)
-	}
+	unbuilt, err := unbuiltIndexes(ctx, pool, cfg, all)
 	if err != nil {
 		return nil, explainApply(ctx, err, cfg, pool.Config().ConnConfig)
 	}

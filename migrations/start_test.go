@@ -21,8 +21,10 @@ func TestStartPostponesWhatABackupBlocks(t *testing.T) {
 	cfg := u.cfg
 	cfg.LockTimeout = 300 * time.Millisecond
 	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	require.Error(t, Apply(ctx, u.pool, cfg))
+	_, err := Start(ctx, u.pool, cfg)
+	require.ErrorContains(t, err, "010_steps_fingerprint")
 
+	cfg.Strict = false
 	finish, err := Start(ctx, u.pool, cfg)
 	require.NoError(t, err)
 	require.Regexp(t, "WARN.*010_steps_fingerprint", log.String())
@@ -40,6 +42,7 @@ func TestStartDoesNotWaitForAnIndex(t *testing.T) {
 	t.Parallel()
 	ctx, u := testContext(t), newUpgrade(t)
 	u.cfg.Logger = slog.New(slog.DiscardHandler)
+	u.cfg.Strict = false
 	release := u.holdSnapshot(t, "select 1")
 
 	finish, err := Start(ctx, u.pool, u.cfg)
@@ -103,4 +106,32 @@ func TestPostponedMigrationRequestsNoLockDuringABackup(t *testing.T) {
 	release()
 	<-done
 	u.requireComplete(t)
+}
+
+func TestApplyDoesNotInsistOnOptionalWork(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ holds, warning string }{
+		"a backup":           {"select from {steps} limit 1", "010_steps_fingerprint"},
+		"an unrelated query": {"select 1", "steps_operation"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, u := testContext(t), newUpgrade(t)
+			release := u.holdSnapshot(t, strings.ReplaceAll(c.holds, "{steps}", u.steps()))
+			var log strings.Builder
+			cfg := Config{Schema: u.cfg.Schema, LockTimeout: time.Second, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+
+			require.NoError(t, Apply(ctx, u.pool, cfg))
+			require.NoError(t, ctx.Err())
+			require.Regexp(t, "WARN.*ackafter migrate.*"+c.warning, log.String())
+			require.NoError(t, CheckFeature(ctx, u.pool, cfg.Schema, Steps))
+
+			release()
+			for log.Len() > 0 { // on a busy machine, a call can run out of time
+				log.Reset()
+				require.NoError(t, Apply(ctx, u.pool, cfg))
+			}
+			u.requireComplete(t)
+		})
+	}
 }

@@ -16,7 +16,7 @@ func migrate(ctx context.Context, c *invocation) error {
 	if err := c.open(ctx); err != nil {
 		return err
 	}
-	if err := migrations.Apply(ctx, c.pool, migrations.Config{Schema: c.schema, Timeout: timeout}); err != nil {
+	if err := migrations.Apply(ctx, c.pool, migrations.Config{Schema: c.schema, Timeout: timeout, Strict: true}); err != nil {
 		return err
 	}
 	features := migrations.Features()

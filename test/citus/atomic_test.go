@@ -46,6 +46,10 @@ func (f fixture) transactions() map[string]func(context.Context, string, func(pg
 		"scheduled event": with(func(ctx context.Context, tx pgx.Tx) error {
 			return outbox.Writer{Schema: f.Schema}.Write(ctx, tx, outbox.Event{Topic: "t", NotBefore: time.Now().Add(time.Hour)})
 		}),
+		"rescheduled event": with(func(ctx context.Context, tx pgx.Tx) error {
+			_, err := outbox.Writer{Schema: f.Schema}.Reschedule(ctx, tx, "reminder", time.Now().Add(time.Hour))
+			return err
+		}),
 		"version": with(func(ctx context.Context, tx pgx.Tx) error {
 			_, err := inbox.Stale(ctx, tx, inbox.Version{Subscriber: subscriber, Entity: "e", Number: 1, Schema: f.Schema})
 			return err

@@ -60,7 +60,7 @@ func TestMigratingLargeTablesDisturbsNoWorker(t *testing.T) {
 	awaitTraffic()
 
 	before, began := effects(), time.Now()
-	require.NoError(t, migrations.Apply(t.Context(), db.Pool, migrations.Config{Schema: db.Schema}))
+	require.NoError(t, migrations.Apply(t.Context(), db.Pool, migrations.Config{Schema: db.Schema, Strict: true}))
 	t.Logf("the worker handled %d messages during a migration of %v", effects()-before, time.Since(began))
 	awaitTraffic()
 	old.do("stop")

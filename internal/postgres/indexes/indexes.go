@@ -30,7 +30,7 @@ type Index struct {
 // The expressions apply to a file as it is embedded, with the default schema. An indented statement
 // already has its guard.
 var (
-	createsIndex = regexp.MustCompile(`(?m)^(\t*)create index (\w+) on ackafter\.(\w+)\s+([^;]+);`)
+	createsIndex = regexp.MustCompile(`(?m)^(\t*)create index (?:if not exists )?(\w+) on ackafter\.(\w+)\s+([^;]+);`)
 	createsTable = regexp.MustCompile(`(?m)^create table ackafter\.(\w+)`)
 )
 
