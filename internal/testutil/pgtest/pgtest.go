@@ -111,8 +111,8 @@ func migrationSQL(t testing.TB, schema string, all []migrationSet, without []str
 func newSchema(t testing.TB, url string, without []string, all ...migrationSet) *DB {
 	t.Helper()
 	pool := Pool(t, url)
-	t.Cleanup(pool.Close)
 	db := &DB{Pool: pool, Schema: newName()}
+	t.Cleanup(func() { db.Pool.Close() }) // a test may have replaced the pool
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	conn, err := pool.Acquire(ctx)
