@@ -5,7 +5,7 @@
 //
 // The cases of a contest run in separate processes and take short turns; see package turns. A contest
 // counts only if the database passes an audit. With -write, its results replace the earlier ones in
-// bench/results.json, docs/benchmarks.md, docs/benchmarks.svg and docs/peers.md.
+// bench/results.json, bench/README.md, docs/scaling.md, docs/benchmarks.svg and docs/peers.md.
 package main
 
 import (

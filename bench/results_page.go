@@ -13,7 +13,7 @@ const (
 	blockEnd   = "<!-- end generated -->\n"
 )
 
-func pagePaths() []string { return []string{"../docs/benchmarks.md", "../docs/peers.md"} }
+func pagePaths() []string { return []string{"README.md", "../docs/scaling.md", "../docs/peers.md"} }
 
 func updatePages(all []heatResult) error {
 	for _, path := range pagePaths() {

@@ -107,6 +107,35 @@
 // after Config.AbandonTimeout, and Run returns an error. Config.StopWithin sets one overall
 // limit. A lost stream is drained in the same way without affecting the others.
 //
+// # Envelopes
+//
+// [DecodeJSON] removes up to four nested encodings, which it detects from the first bytes. It unwraps a known
+// envelope unless the type is a map, any or json.RawMessage, has an UnmarshalJSON method that unwraps it, has one
+// of the envelope's own fields, such as data or specversion, or has no field that only the payload would fill. It
+// fails if a struct needs fields from both levels.
+//
+// If an event and its payload both have an id, a struct gets the payload's if it has a field that the event lacks
+// and that is not a string, bool, time or pointer. Otherwise the rules above apply.
+//
+// Three likely mistakes are errors: a member with a customary payload name, such as data or Records, fits the
+// struct better than the top level; the top level has none of the fields, but its only other member has most of
+// them; or the names differ only in their separators, as with order_id and orderId. These checks may call
+// UnmarshalJSON on temporary values.
+//
+// # Rare cases
+//
+//   - While the backlog of one key drains from failed_messages, its new messages wait in memory for one second in
+//     five. They can fill Config.Buffer and delay other keys.
+//   - A key that several streams deliver, as with competing consumers of one queue, is not protected from overlap.
+//   - If the source reports no lag, a growing backlog is noticed only if its messages have timestamps.
+//   - A wrapper around the inbox disables batched retries. A wrapper that overrides Source.Run must pass on its
+//     context.
+//   - The first one or two crashes of a retry in a backlog do not count toward Config.CrashLimit.
+//   - Immediate attempts are counted in memory, and restart at 1 after a redelivery.
+//   - On RabbitMQ, a crash can store a message without an ID twice.
+//   - A dead letter with the reason mismatch, unidentified, late or too_large returns to the dead-letter queue when
+//     it is sent back, unless its ID, its time or the limit has changed.
+//
 // # Writing an adapter
 //
 // To support another broker or database, implement these interfaces. The runner detects the

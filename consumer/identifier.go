@@ -158,7 +158,7 @@ func idHint(m *Message) string {
 	case len(names) > 0:
 		return fmt.Sprintf(" (for Config.MessageID, it has the headers %.60q)", names)
 	case m.Body == nil && m.ID == "":
-		return " (it is a tombstone without headers: let Config.MessageID use PositionID for those; see docs/other-systems.md)"
+		return " (it is a tombstone without headers: let Config.MessageID use PositionID for those; see docs/messages.md)"
 	}
 	return ""
 }

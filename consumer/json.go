@@ -42,7 +42,7 @@ func MessageFrom(ctx context.Context) *Message {
 // schema registry prefix. It unwraps CloudEvents, Kafka Connect, MassTransit, Amazon SNS and
 // EventBridge envelopes, unless T is a map or describes the envelope. If T describes the payload
 // of a Stripe or Debezium event, or of a member such as "data" or "payload", it returns an error
-// instead of an empty value. docs/other-systems.md has the rules.
+// instead of an empty value. The package comment has the rules.
 //
 // If the header content-type declares a URL-encoded form, DecodeJSON decodes the JSON in its field
 // "payload", as GitHub and Slack send it, or else its fields as strings.

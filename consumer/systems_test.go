@@ -20,7 +20,8 @@ func TestRecipesOfThePageAreExamples(t *testing.T) {
 		require.NoError(t, err)
 		return strings.NewReplacer("\t", "", "pgx.Tx", "*Tx").Replace(string(text))
 	}
-	page, _, _ := strings.Cut(read("../docs/other-systems.md"), "## Other formats") // test/interop/formats runs the rest
+	_, page, _ := strings.Cut(read("../docs/messages.md"), "## Reading JSON")
+	page, _, _ = strings.Cut(page, "## Other formats") // test/interop/formats runs the rest
 	recipes := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(page, -1)
 	require.NotEmpty(t, recipes)
 	for _, recipe := range recipes {

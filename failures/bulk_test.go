@@ -12,10 +12,10 @@ import (
 	"github.com/ackafter/ackafter/failures"
 )
 
-// The bulk retry statement in docs/failures.md does not block other messages while a handler has
+// The bulk retry statement in docs/operating.md does not block other messages while a handler has
 // one of them locked.
 func TestDocumentedBulkRetryDoesNotBlockWorkers(t *testing.T) {
-	guide, err := os.ReadFile("../docs/failures.md")
+	guide, err := os.ReadFile("../docs/operating.md")
 	require.NoError(t, err)
 	_, sql, found := strings.Cut(string(guide), "-- retry all messages with one error\n")
 	require.True(t, found)

@@ -10,5 +10,5 @@
 // A call has no overall timeout besides its context. No call uses session state, so all work
 // through PgBouncer in transaction mode, with any default_query_exec_mode.
 //
-// Package migrations creates the tables. docs/operators.md lists the required privileges.
+// Package migrations creates the tables. `ackafter grants ROLE --uses operator` prints the required privileges.
 package failures

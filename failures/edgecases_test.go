@@ -33,7 +33,7 @@ func TestDataWithControlCharacters(t *testing.T) {
 	}
 }
 
-// The privileges in docs/operators.md are sufficient.
+// The privileges of an operator are sufficient.
 func TestDocumentedPrivilegesAreSufficient(t *testing.T) {
 	b := newFixture(t, failures.Config{})
 	role := b.Schema + "_op"

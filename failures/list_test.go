@@ -247,7 +247,7 @@ func TestErrorsNameTheRemedy(t *testing.T) {
 	_, err = looker.Count(b.ctx, failures.Filter{})
 	require.ErrorContains(t, err, "grant usage on schema")
 
-	// The grants in docs/operators.md are sufficient.
+	// The grants of an operator are sufficient.
 	b.setAside(subscriber, failure("m1", forGood), failure("m2", forGood))
 	b.MustExec(t, fmt.Sprintf("grant usage on schema %%s to %[1]s; grant select on %%s.failed_messages to %[1]s", role))
 	_, err = looker.Count(b.ctx, failures.Filter{})

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -150,11 +149,8 @@ func requireProblem(t *testing.T, status int, detail string, w *httptest.Respons
 }
 
 // Example has no Output comment, because it needs a server and -short would run it.
-func TestExampleMatchesDocumentation(t *testing.T) {
-	printed := exampletest.Output(t, Example)
-	page, err := os.ReadFile("../docs/idempotency.md")
-	require.NoError(t, err)
-	require.Contains(t, string(page), "```text\n"+printed+"```")
+func TestExampleRunsItsHandlerOnce(t *testing.T) {
+	require.Equal(t, "the handler runs\n201 []\n201 [true]\n", exampletest.Output(t, Example))
 }
 
 func TestExampleOfDoReplaysTheAnswer(t *testing.T) {

@@ -5,8 +5,11 @@
 // header if the message it is handling had one, if its Config.Timeline is set, or if it is
 // instrumented with the module otel.
 //
-// `ackafter trace` and the web UI show an operation's timeline; see docs/timeline.md.
+// `ackafter trace` and the web UI show an operation's timeline; see docs/operating.md.
 // All functions are safe for concurrent use.
+//
+// The timeline stores up to 512 bytes of each ID, key, type and error, and no body. A dead letter's entry is
+// written after it is published, so a crash can lose it. Events that Debezium publishes have no entry.
 package operation
 
 import (

@@ -161,7 +161,7 @@ func stageIncidents(s *stage, newQueue func() *fleet.Producer) {
 
 func TestEveryAlertHasARunbookEntry(t *testing.T) {
 	t.Parallel()
-	runbook := string(must(os.ReadFile("../docs/on-call.md")))
+	runbook := string(must(os.ReadFile("../docs/operating.md")))
 	for _, alert := range regexp.MustCompile(`alert: (\w+)`).FindAllSubmatch(must(os.ReadFile("monitoring/alerts.yml")), -1) {
 		require.Contains(t, runbook, "| `"+string(alert[1])+"` |")
 	}

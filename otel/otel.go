@@ -6,8 +6,13 @@
 // and [WatchTables] and [WatchStatus] that of all services in a schema.
 //
 // Producers control no metric attribute, so cardinality is bounded. All
-// functions are safe for concurrent use. docs/observability.md lists the metrics; the monitoring directory
+// functions are safe for concurrent use. The module's README.md lists the metrics; the monitoring directory
 // has Prometheus alert rules and a Grafana dashboard.
+//
+// A finding appears in the metrics within about 25 seconds. An empty backlog has no age, so its series is absent.
+// Counts of duplicates are approximate: a crash loses those of the last five seconds, and beyond 1,000 IDs in that
+// time they are counted only by age. Baggage reaches neither webhook receivers nor a BatchHandler with several
+// messages.
 package otel
 
 import (

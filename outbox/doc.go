@@ -25,4 +25,22 @@
 //
 // A dispatcher is not built on consumer.Runner, which rolls back and repeats a batch when one
 // message fails: a confirmed publish cannot be rolled back.
+//
+// # Limits
+//
+//   - A batch waits 100 ms for a call, or 20 ms for webhooks, before it detaches it. After a crash, the lease
+//     expires in 5 s, or for a retry in Config.PublishTimeout plus 5 s. Discarding an event does not stop its call.
+//   - A dispatcher makes at most 4,096 calls at a time, and starts none while slow calls hold 64 MiB.
+//   - If one topic has several targets, its backlog is read once after each start. Beyond about 131,000 waiting
+//     keys per shard, the dispatcher reads no further in that topic until the target recovers.
+//   - Skipping a backlog does not work under row-level security, or without the indexes of the migration
+//     outbox_topics. Without the table outbox_leases, a batch waits for its slowest call.
+//   - After a minute, the events of a target that is down move to failed_messages, at most 200 per second.
+//   - An outage or a panic counts against one event after three failures in at least 2 s, while others are
+//     published. Back pressure counts after twelve rejected probes, between which the target accepted other events.
+//   - A long transaction prevents vacuum from removing published rows, and slows dispatching if it has written an
+//     event.
+//   - Without durable commits, an event can be published and its change then lost. Dispatchers override
+//     default_transaction_read_only, so a failover must also close the former primary's connections.
+//   - A handler's events are inserted with the role that is active at the end of its transaction.
 package outbox

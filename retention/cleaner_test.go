@@ -4,8 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"math"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -127,12 +125,17 @@ func TestDocumentedGrants(t *testing.T) {
 	require.NoError(t, err)
 	defer pool.Close()
 	c := cleaner(t, db, Config{Pool: pool, Keep: month})
-	require.ErrorContains(t, c.Run(t.Context()), "docs/retention.md")
+	require.ErrorContains(t, c.Run(t.Context()), "ackafter grants ROLE --uses retention")
 
-	page, err := os.ReadFile("../docs/retention.md")
-	require.NoError(t, err)
-	grants := regexp.MustCompile("grant usage[^`]+").Find(page)
-	db.MustExec(t, strings.NewReplacer("ackafter", "%s", "cleaner", "%s").Replace(string(grants)))
+	const grants = `grant usage on schema ackafter to cleaner;
+grant select, insert, update on ackafter.retention to cleaner;
+grant select on ackafter.horizons, ackafter.failed_messages to cleaner;
+grant select, delete on ackafter.processed_messages, ackafter.begun_attempts, ackafter.redeliveries, ackafter.discarded_messages,
+	ackafter.operator_actions, ackafter.webhook_receipts, ackafter.api_idempotency, ackafter.steps, ackafter.duplicate_ages to cleaner;
+grant update (response_body, response_headers) on ackafter.api_idempotency to cleaner;
+grant insert on ackafter.operator_actions to cleaner;
+grant select, delete on ackafter.timeline to cleaner;`
+	db.MustExec(t, strings.NewReplacer("ackafter", "%s", "cleaner", "%s").Replace(grants))
 	require.Equal(t, 1, rows(t, c.Clean)[inboxTable])
 
 	db.MustExec(t, `grant all on %s.schema_version, %s.processed_messages, %s.failed_messages, %s.begun_attempts to %s`)

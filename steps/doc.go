@@ -12,5 +12,19 @@
 // [Do] repeats a call of unknown outcome only if the provider still remembers the key or a [Lookup]
 // shows that the call had no effect. Otherwise it returns [ErrUncertain] until an operator uses
 // [Resolve]. [Undo] compensates a step by the same rules. A saga undoes its steps in reverse order when
-// one is refused; see examples/saga. Limits and grants are in docs/steps.md.
+// one is refused; see examples/saga. docs/payments.md has recipes for providers.
+//
+// # Limits
+//
+// A step sees only net/http requests that have the call's context, so disable the retries of any other client.
+//
+// Undo can detect that another attempt has taken over only in handlers of packages inbox and idempotency. With open
+// rows, or after a failure that follows your own savepoint, it detects only attempts that have committed.
+//
+// A step records up to 32 of the messages and requests that use it. One without that record is listed, but not
+// compensated, by [Store.UndoOrphans]. One with more users is never an orphan, and is kept while any message is set
+// aside. A request is tracked until its key expires.
+//
+// Results and inputs are JSON. If a struct embeds a type with a MarshalJSON method, such as time.Time, its other
+// fields are lost without a warning, so give that field a name.
 package steps

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"io"
 	"log/slog"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -136,9 +135,7 @@ func (o *order) requireState(state string, calls, refunds int) {
 }
 
 // Example has no Output comment, because it needs a server and -short would run it.
-func TestExampleMatchesDocumentation(t *testing.T) {
-	printed := exampletest.Output(t, Example)
-	page, err := os.ReadFile("../docs/steps.md")
-	require.NoError(t, err)
-	require.Contains(t, string(page), "```text\n"+printed+"```")
+func TestExampleCallsOnceAndRefunds(t *testing.T) {
+	const want = "the provider gets a key of 36 characters\nch_1 <nil>\nch_1 <nil>\nthe provider refunds ch_1\n<nil>\n"
+	require.Equal(t, want, exampletest.Output(t, Example))
 }

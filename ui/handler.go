@@ -6,6 +6,8 @@
 //
 // It uses no JavaScript or external resources, and escapes all message content. Changes are POST requests,
 // which are rejected if they come from another origin.
+//
+// A page shows up to 200 groups or rows, 20 earlier errors, and 256 KiB of a body. The charts cover a day.
 package ui
 
 import (

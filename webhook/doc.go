@@ -7,5 +7,21 @@
 // Any number of processes may receive. To keep the order per key, only the process that holds a
 // queue's lease consumes it. Deduplication is done by the inbox and does not depend on the lease.
 //
-// A [Publisher] sends outbox events as signed Standard Webhooks. See docs/webhooks.md.
+// A [Publisher] sends outbox events as signed Standard Webhooks. See docs/requests.md.
+//
+// # Limits
+//
+// An Endpoint responds with 503 when 4,096 requests wait for the database, or 256 if none has completed for a
+// second. It examines the first 16 signatures. It stores header names in lower case, and omits those that contain
+// authorization, cookie, signature, hmac, secret, token or api-key, and the query of a POST. Without a tenant it
+// stores the path, so keep secrets out of that. Set Delivery.Tenant on all deliveries or on none, because it
+// becomes a prefix of the ID.
+//
+// Keys are served fairly among the oldest 250,000 deliveries, so fairness between tenants requires Config.Key. A
+// long transaction keeps vacuum from removing settled deliveries, which slows fetching. Keyed deliveries pause
+// while the table's sequence is misconfigured.
+//
+// A paused receiver gets one event at a time, so discard events that always hang or always get 429 or 502. A
+// Publisher does not send hop-by-hop headers, the operation's ID or baggage. In an ID, it percent-encodes dots, %,
+// spaces and all but printable ASCII.
 package webhook

@@ -7,4 +7,12 @@
 // no other, and an offset is committed only after every earlier message is settled.
 //
 // Unlike package kafka, this package does not detect members that bypass the inbox.
+//
+// New Kafka features are added only here. To move from package kafka, deploy three times: set MixedGroup on all
+// workers, switch to this package with kgo.Balancers(kgo.CooperativeStickyBalancer(), kgo.RangeBalancer()), and
+// remove that option. Reverse the steps to move back.
+//
+// With kgo.ConsumeRegex, the worker is not ready until a topic matches. Exclude the dead-letter topic with
+// kgo.ConsumeExcludeTopics. Of two workers with one kgo.InstanceID, the older one stops with an error. If the
+// compression ratio suddenly rises, responses that were already requested exceed the memory limit by that factor.
 package franz

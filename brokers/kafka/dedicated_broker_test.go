@@ -185,7 +185,7 @@ func (b *privateBroker) testLostTail(t *testing.T) {
 		return errors.Join(b.server.Kill(ctx), os.Truncate(log(), whole.Size()))
 	})
 	if strings.HasPrefix(servers.KafkaVersion(), "3.") {
-		return // this version keeps the epoch; see docs/kafka.md
+		return // this version keeps the epoch; see Record.LogPosition
 	}
 	topic.Send(0, "add 1")
 	found := kafkatest.Start(t, config).Next()

@@ -19,6 +19,42 @@
 //
 // Each commit records the topic's ID, so a recreated topic is never confused with its predecessor.
 //
+// # Limits
+//
+// The source uses the classic group protocol, so a rebalance pauses the whole group. Partitions are balanced across
+// all topics, so partition 0 of two topics may go to different processes. If members read different topics, each
+// needs Describe on all of them.
+//
+// Other kafka-go programs, and clients older than Kafka 2.4, cannot be distinguished from workers, and a consumer
+// with the protocol of KIP-848 can take partitions even without Config.MixedGroup. Exclude them with ACLs. If
+// another client has committed offsets, replay those messages.
+//
+// An offset with another topic's ID, such as one copied by MirrorMaker 2, is out of range. To accept it, run
+// kafka-consumer-groups --reset-offsets --to-current --execute. An unclean leader election is detected by the
+// leader epoch, except before Kafka 3.1, after another client's commit, and directly after a gap from compaction.
+//
+// With Config.Rack, a follower that loses its leader looks idle. The source asks for a replica again every 15 s,
+// and resumes once Kafka has removed that follower from the in-sync replicas.
+//
+// A request of a [Publisher] that is in transit when another dispatcher takes over is not fenced, so a duplicate of
+// an older event can arrive after a newer one. A receiver with an inbox skips it.
+//
+// Kafka before 2.1 is unsupported. Before 2.2, stopping a worker during its first join blocks the group for
+// Config.SessionTimeout. Before 2.8, reset the group after recreating a topic.
+//
+// # Event Hubs and Redpanda
+//
+// Neither service is tested. consumer.PositionID fails on one that has no topic IDs.
+//
+// For Azure Event Hubs, use port 9093 with TLS and plain.Mechanism, the user $ConnectionString, and the connection
+// string as the password. Set RequestTimeout to 60 s and the outbox's PublishTimeout above that, keep
+// SessionTimeout between 6 s and 300 s, and leave Compression unset unless your tier supports it. Set
+// outbox.Writer.MaxBytes to 1,000,000 or less, because the service closes the connection for a request above
+// 1,046,528 bytes.
+//
+// For Redpanda, use the SCRAM mechanism that the user was created with. It validates only franz-go, so prefer the
+// module brokers/franz.
+//
 // # Use of kafka-go
 //
 // This package uses kafka-go's protocol, SASL and compression packages, but not its Reader or

@@ -45,7 +45,7 @@ var (
 	errNotRunning = errors.New("kafka: the source is not running")
 	errJoining    = errors.New("kafka: joining the group")
 	errEnded      = errors.New("kafka: the partition was revoked; uncommitted messages will be redelivered")
-	errNoTopicID  = errors.New("the brokers tell no topic id (those before Kafka 2.8 have none), " +
+	errNoTopicID  = errors.New("the brokers report no topic id (that requires Kafka 2.8), " +
 		"so when the topic is deleted and recreated its new messages would look like the old ones; use an id that the producer sets, or newer brokers")
 	errWrongStream   = errors.New("kafka: the message was not delivered by this stream")
 	errServeReturned = errors.New("kafka: serve returned while the partition was assigned")

@@ -13,5 +13,6 @@
 //   - Messages are copied, except for Raw, so the caller may reuse their memory.
 //   - Context values do not reach the handler. Trace context travels in headers.
 //
-// docs/embedding.md has recipes for kafka-go, confluent-kafka-go, amqp091-go, sarama, franz-go and Watermill.
+// docs/existing-service.md has a recipe for kafka-go, and this directory's README.md has those for
+// confluent-kafka-go, amqp091-go, sarama, franz-go and Watermill.
 package push

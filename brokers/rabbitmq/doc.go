@@ -16,4 +16,32 @@
 // If a quorum queue takes its messages back while the runner waits, as during a pause or an outage,
 // the source does not subscribe again until the wait is over. During an outage it leaves the lost
 // stream open, because the runner detects the recovery by retrying its messages.
+//
+// # Limits
+//
+//   - During an outage, the source replaces its copies of the messages once a day, so keep deduplication records
+//     for longer than that. If Config.Declare has x-expires, it stays subscribed, and the broker takes the messages
+//     back at every consumer_timeout.
+//   - A paused topic or a waiting shard stops the other messages of a quorum queue once the broker has taken the
+//     waiting ones back twice, unless Topology.DeliveryLimit is negative.
+//   - If every prefetched message fails with a possible outage, the source adds consumers to find one that
+//     succeeds. That is impossible with Config.Exclusive, a single active consumer, a prefetch of 1 or
+//     consumer.Split, where the failures count only after about 30 s per message.
+//   - Once the source has unsubscribed because no message has an ID, correct the ID function and restart the
+//     worker.
+//   - The broker cannot reorder prefetched messages, so give a priority queue a prefetch of about Workers *
+//     MaxBatch.
+//   - If no node is usable at startup and one has a configuration error, Run fails instead of waiting.
+//   - A stopping source waits at least 300 ms for its last acknowledgements. A slower broker redelivers those
+//     messages.
+//   - A queue that stops confirming delays a Publisher's other events for about two seconds, and then gets its own
+//     connection, for up to 32 routing keys. If the broker closes the channel to reject one event, others in the
+//     batch can arrive twice.
+//   - A message that was set aside without the migration "properties" is dead-lettered with its computed ID. With
+//     consumer.ScopedID, restore the original ID before resending it.
+//
+// RabbitMQ 3.10 can lose a queue, including confirmed messages, if it is killed just after the declaration. Since
+// 4.0, an existing queue needs a policy to disable its delivery limit. On 4.2.6 and 4.3.0, without the configure
+// permission, a missing queue or exchange is reported in Health instead of at startup. The statements about 4.2.6
+// and 4.3 are based on RabbitMQ's source and release notes, and are not tested.
 package rabbitmq

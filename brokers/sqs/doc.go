@@ -2,5 +2,6 @@
 // consumer, and a [Publisher] for the outbox. Both use your client, and so its credentials, region
 // and endpoint.
 //
-// The package is tested on the ElasticMQ emulator only, not on Amazon's service.
+// The package is tested on the ElasticMQ emulator only, not on Amazon's service. The module's README.md
+// describes permissions, the mapping of messages, and limits.
 package sqs

@@ -1,5 +1,15 @@
 // Command ackafter is the operator's CLI. It migrates the schema, checks a deployment, and inspects and
-// retries failed messages. Run `ackafter help` for a list of commands, or see docs/operators.md.
+// retries failed messages. Run `ackafter help` for a list of commands, or see docs/operating.md.
+//
+// Durations are written as 90s, 15min, 1d12h, 1w, 6mo (30 days each) or 1y. 6M and 1y6m are rejected as ambiguous,
+// and `retention run --keep` also rejects a value such as 6m if it looks like months. Timestamps are in UTC unless
+// they have an offset or are in Go's log format, which is local time. Put -- before an ID that begins with a dash.
+//
+// Searches ignore case, except in bodies, and bulk changes do so only with --ignore-case. A body of up to 128 MiB
+// can be edited. The actor's name is recorded without verification.
+//
+// On large tables, status stops counting at a limit and shows a lower bound. It lists a stopped worker for an hour.
+// If the table workers has grown during a long transaction, vacuum full it, which delays no message.
 package main
 
 import (

@@ -42,7 +42,8 @@ func TestInAUsersModule(t *testing.T) {
 	}
 }
 
-// requireDocumented requires that docs/testing.md shows the test, its actual report and every fault.
+// requireDocumented requires that docs/testing.md shows the test and its actual report, and that the
+// package comment names every fault.
 func requireDocumented(t *testing.T, book, finding string) {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/testing.md")
@@ -54,10 +55,12 @@ func requireDocumented(t *testing.T, book, finding string) {
 	for line := range strings.Lines(blocks[5]) { // ignore indentation
 		require.Contains(t, finding, strings.TrimSpace(line))
 	}
+	comment, err := os.ReadFile("doc.go")
+	require.NoError(t, err)
 	faults := regexp.MustCompile(`PASS: TestBook/fault/(\w+)`).FindAllStringSubmatch(book, -1)
 	require.Len(t, faults, 20)
 	for _, f := range faults {
-		require.Contains(t, string(page), "`"+f[1]+"`")
+		require.Contains(t, string(comment), strings.TrimPrefix(f[1], "killed_"))
 	}
 }
 

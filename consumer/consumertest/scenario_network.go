@@ -127,7 +127,7 @@ func providerResponseLost(sc *scenario) {
 		sc.t.Fatalf("consumertest: %v", err)
 	}
 	if evidence != "" {
-		sc.report(evidence, "See docs/steps.md.")
+		sc.report(evidence, "See docs/payments.md.")
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 const insertPayment = `insert into payments (payee) values ($1)`
 
-// AddRoutes is the program of docs/frameworks.md, without idempotency keys.
+// AddRoutes is the program of README.md, without idempotency keys.
 func AddRoutes(router *echo.Echo, pool *pgxpool.Pool) error {
 	router.POST("/pay/:to", func(c echo.Context) error {
 		ctx := c.Request().Context()

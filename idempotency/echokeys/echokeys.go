@@ -1,4 +1,7 @@
-// Package echokeys is echo v4 middleware for package idempotency. See docs/frameworks.md.
+// Package echokeys is echo v4 middleware for package idempotency. See the module's README.md.
+//
+// If outer middleware replaces the context with your own type, register Recover outside of [Middleware]. Inside, it
+// would hide a panic that follows a written success, and the request would commit.
 package echokeys
 
 import (

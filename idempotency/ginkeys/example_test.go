@@ -14,7 +14,7 @@ import (
 
 const insertPayment = `insert into payments (payee) values ($1)`
 
-// AddRoutes is the program of docs/frameworks.md, with idempotency keys.
+// AddRoutes is the program of README.md, with idempotency keys.
 func AddRoutes(router *gin.Engine, pool *pgxpool.Pool) error {
 	keys, err := idempotency.New(pool, idempotency.Config{
 		Tenant: func(r *http.Request) string { return ginkeys.Context(r).GetString("user") },

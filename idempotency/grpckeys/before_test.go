@@ -16,7 +16,7 @@ type (
 	Receipt    = wrapperspb.Int64Value
 )
 
-// Shop is the service of docs/frameworks.md, without idempotency keys.
+// Shop is the service of README.md, without idempotency keys.
 type Shop struct {
 	pool         *pgxpool.Pool
 	authenticate grpc.UnaryServerInterceptor

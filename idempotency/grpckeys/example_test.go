@@ -20,7 +20,7 @@ type (
 	Receipt    = wrapperspb.Int64Value
 )
 
-// Shop is the service of docs/frameworks.md, with idempotency keys.
+// Shop is the service of README.md, with idempotency keys.
 type Shop struct {
 	pool         *pgxpool.Pool
 	authenticate grpc.UnaryServerInterceptor

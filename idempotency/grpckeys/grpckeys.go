@@ -1,4 +1,6 @@
-// Package grpckeys is a unary gRPC server interceptor for package idempotency. See docs/frameworks.md.
+// Package grpckeys is a unary gRPC server interceptor for package idempotency. See the module's README.md.
+//
+// Streams and grpc.SetSendCompressor are not supported, because a response is stored and sent as a whole.
 package grpckeys
 
 import (

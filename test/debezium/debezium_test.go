@@ -107,9 +107,9 @@ func addSynchronousStandby(ctx context.Context, t *testing.T, pool *pgxpool.Pool
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// block returns the first code block of docs/debezium.md in the given language.
+// block returns the first code block of docs/outbox.md in the given language.
 func block(t *testing.T, language string) string {
-	page, err := os.ReadFile("../../docs/debezium.md")
+	page, err := os.ReadFile("../../docs/outbox.md")
 	require.NoError(t, err)
 	require.Contains(t, string(page), version)
 	_, rest, _ := strings.Cut(string(page), "```"+language)

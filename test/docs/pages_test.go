@@ -79,7 +79,7 @@ func TestGuidesHaveNoHistory(t *testing.T) {
 			continue
 		}
 		for subject, pattern := range history {
-			if subject == "a commit" && strings.HasPrefix(name, "docs/benchmarks") {
+			if subject == "a commit" && name == "docs/scaling.md" {
 				continue // a measurement names the code that it measured
 			}
 			for _, found := range pattern.FindAllString(code.ReplaceAllString(text, ""), -1) {
@@ -119,4 +119,22 @@ func anchors(page string) (all []string) {
 		all = append(all, strings.ReplaceAll(dropped.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
 	}
 	return all
+}
+
+// Comments, error messages, migrations and alert rules name pages by their path in the repository.
+func TestPagesNamedInSourcesExist(t *testing.T) {
+	t.Parallel()
+	reference := regexp.MustCompile(`\b(docs/[\w-]+\.md)(?:#([\w-]+))?`)
+	for _, suffix := range []string{".go", ".md", ".sql", ".yml"} {
+		for path, text := range files(t, suffix) {
+			for _, m := range reference.FindAllStringSubmatch(text, -1) {
+				target, err := os.ReadFile(filepath.Join(root, m[1]))
+				if err != nil {
+					t.Errorf("%s names %s, which does not exist", path, m[1])
+				} else if m[2] != "" && !slices.Contains(anchors(string(target)), m[2]) {
+					t.Errorf("%s names the heading %s of %s, which does not exist", path, m[2], m[1])
+				}
+			}
+		}
+	}
 }

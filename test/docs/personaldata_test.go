@@ -23,7 +23,7 @@ import (
 	"github.com/ackafter/ackafter/migrations"
 )
 
-const personalDataPage = "docs/personal-data.md"
+const personalDataPage = "docs/deploying.md"
 
 func TestPersonalDataPageNamesEveryTable(t *testing.T) {
 	t.Parallel()

@@ -29,7 +29,8 @@ func TestREADMEProgramAppliesPaymentsOnce(t *testing.T) {
 func TestProgramWithoutTheAppAppliesPaymentsOnce(t *testing.T) {
 	testmain.SkipUnlessFull(t)
 	t.Parallel()
-	requireWorkerAppliesPaymentsOnce(t, firstProgram(t, "docs/packages.md"))
+	program := strings.NewReplacer("package ackafter_test", "package main", "func Example_withoutAnApp", "func main")
+	requireWorkerAppliesPaymentsOnce(t, program.Replace(page(t, "example_packages_test.go")))
 }
 
 func TestProgramOfPackageConsumerAppliesPaymentsOnce(t *testing.T) {

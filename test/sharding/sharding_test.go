@@ -193,9 +193,10 @@ func TestMovingATenant(t *testing.T) {
 	process(orders(8, 12, "acme", "acme/x"))
 	stop()
 
-	page, err := os.ReadFile("../../docs/sharding.md")
+	page, err := os.ReadFile("../../docs/scaling.md")
 	require.NoError(t, err)
-	scripts := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	_, section, _ := strings.Cut(string(page), "### Moving a tenant")
+	scripts := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(section, -1)
 	require.Len(t, scripts, 3)
 	for i, s := range []*shard{from, to, from} {
 		cmd := exec.CommandContext(t.Context(), psql, "-X", "-1", "-v", "ON_ERROR_STOP=1", "-f", "-", pgtest.URL(t))

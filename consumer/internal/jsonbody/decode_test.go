@@ -64,10 +64,21 @@ var (
 
 func TestDocumentedEnvelopesInEveryEncoding(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/other-systems.md")
+	page, err := os.ReadFile("../../../docs/messages.md")
 	require.NoError(t, err)
 	rows := regexp.MustCompile("(?m)\\| `(.*)` \\| (?:the order|error: (.*)) \\|$").FindAllStringSubmatch(string(page), -1)
-	require.GreaterOrEqual(t, len(rows), 12)
+	require.GreaterOrEqual(t, len(rows), 9)
+	rows = append(rows, [][]string{ // envelopes that the page does not list
+		{"", `{"specversion": "1.0", "id": "e-1", "source": "/shop", "data_base64": "BASE64"}`, ""},          // CloudEvents with bytes
+		{"", `{"message": {"data": "BASE64"}, "subscription": "s"}`, `with a field for "message"`},           // Google Pub/Sub, pushed
+		{"", `{"table": "orders", "type": "insert", "data": ORDER}`, `with a field for "data"`},              // Maxwell
+		{"", `{"id": 0, "type": "INSERT", "data": [ORDER]}`, `with a field for "data"`},                      // Canal, TiCDC
+		{"", `{"change": [{"columnnames": ["cents"], "columnvalues": [500]}]}`, `with a field for "change"`}, // wal2json
+		{"", `[{"id": "e-1", "eventType": "placed", "data": ORDER}]`, `decode it into a slice`},              // Azure Event Grid
+		{"", `[[], ORDER, {"chain": null}]`, `of json.RawMessage if its elements differ`},                    // Celery
+		{"", `{"order": ORDER}`, `with a field for "order"`},                                                 // Rails, Jackson with a root name
+		{"", `{"Records": [ORDER]}`, `with a field for "Records"`},                                           // a batch
+	}...)
 	fill := strings.NewReplacer(`"ORDER"`, strconv.Quote(orderJSON), "ORDER", orderJSON,
 		"BASE64", base64.StdEncoding.EncodeToString([]byte(orderJSON)))
 	for _, row := range append(rows, []string{"", "ORDER", ""}) {

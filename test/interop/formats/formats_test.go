@@ -86,12 +86,12 @@ func TestAvroThroughARegistryOutage(t *testing.T) {
 
 func TestDocsShowTheTestedDecoders(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/other-systems.md")
+	page, err := os.ReadFile("../../../docs/messages.md")
 	require.NoError(t, err)
 	source, err := os.ReadFile("recipes_test.go")
 	require.NoError(t, err)
 	blocks := regexp.MustCompile("handler := consumer.Decode[^`]*").FindAllString(string(page), -1)
-	require.Len(t, blocks, 2)
+	require.Len(t, blocks, 1)
 	for _, block := range blocks {
 		require.Contains(t, strings.ReplaceAll(string(source), "\n\t", "\n"), block)
 	}

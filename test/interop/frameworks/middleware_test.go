@@ -271,7 +271,7 @@ func TestHTTPMiddlewareInEveryOrder(t *testing.T) {
 	all := slices.Concat(orders("keys", "recover", "compress", "logger"), orders("keys", "recover", "timeout"))
 	cross(x, all, outcomes, func(order []string, name string, h http.HandlerFunc) http.Handler {
 		// These two writers pass on only the first status, so nothing outside of them can see a second.
-		// docs/idempotency.md says to put them outside of the keys.
+		// docs/requests.md says to put them outside of the keys.
 		filter := max(slices.Index(order, "logger"), slices.Index(order, "timeout"))
 		hidden := name == "late-failure" || (name == "late-panic" && slices.Index(order, "recover") > filter)
 		if hidden && filter > slices.Index(order, "keys") {

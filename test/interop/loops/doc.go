@@ -1,2 +1,2 @@
-// Package loops tests the loops of docs/embedding.md with the real client libraries.
+// Package loops tests the loops of docs/existing-service.md with the real client libraries.
 package loops

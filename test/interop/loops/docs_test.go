@@ -27,9 +27,11 @@ func TestDocsShowTheTestedLoops(t *testing.T) {
 		require.NoError(t, err)
 		source += string(text)
 	}
-	page, err := os.ReadFile("../../../docs/embedding.md")
+	page, err := os.ReadFile("../../../docs/existing-service.md")
 	require.NoError(t, err)
-	diffs := regexp.MustCompile("```diff\n([^`]*)").FindAllStringSubmatch(string(page), -1)
+	recipes, err := os.ReadFile("../../../brokers/push/README.md")
+	require.NoError(t, err)
+	diffs := regexp.MustCompile("```diff\n([^`]*)").FindAllStringSubmatch(string(page)+string(recipes), -1)
 	require.Len(t, diffs, 6)
 	for _, diff := range diffs {
 		require.LessOrEqual(t, strings.Count(diff[0], "\n+"), 10)

@@ -23,7 +23,7 @@ import (
 	"github.com/ackafter/ackafter/test/interop/sqllibraries/sqlc"
 )
 
-// The handlers of docs/database-sql.md.
+// The handlers of docs/existing-service.md.
 
 type payment struct{ Account, Cents int64 }
 

@@ -1,3 +1,3 @@
-// Package stripe tests the Stripe recipe of docs/steps.md with stripe-go, against a loopback server
+// Package stripe tests the Stripe recipe of docs/payments.md with stripe-go, against a loopback server
 // that follows https://docs.stripe.com/idempotency.
 package stripe

@@ -149,7 +149,7 @@ func TestManualQuotesTheRecipe(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile("recipe_test.go")
 	require.NoError(t, err)
-	page, err := os.ReadFile("../../../docs/steps.md")
+	page, err := os.ReadFile("../../../docs/payments.md")
 	require.NoError(t, err)
 	_, recipe, _ := strings.Cut(string(source), "\n)\n\n")
 	require.Contains(t, string(page), "```go\n"+recipe+"```")
