@@ -3,6 +3,10 @@
 
 # Additional flags for go test, such as: make test TEST_FLAGS='-v -run Inbox'
 TEST_FLAGS ?=
+# A regular expression that selects the directories to test, such as: make test PACKAGES='^inbox'
+PACKAGES ?=
+# If set, make test-all runs only what the last make test has left, and adds up their results.
+RESUME ?=
 # The packages that make microbench measures.
 BENCH ?= ./consumer/... ./inbox/...
 # A regular expression that selects mutants by name.
@@ -15,15 +19,16 @@ BENCH_FLAGS ?= -write
 # -trimpath lets all clones and temporary copies share the build cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 # Compilers, linters and tests trade memory for time. Benchmarks keep the default.
-test test-short lint mutants: export GOGC ?= 400
+test test-all test-short lint mutants: export GOGC ?= 400
 
 services := bin/services
 bounded := bin/bounded
+suite := bin/suite
 staticcheck := bin/staticcheck
 revive := bin/revive
 apidiff := bin/apidiff
 
-# Tests also start private servers. gcc is for the race detector, chromium for the
+# make test-all also starts private servers. gcc is for the race detector, chromium for the
 # web UI and prometheus for the alert rules.
 test_packages := gcc,git,postgresql,rabbitmq-server,pgbouncer,chromium,prometheus
 
@@ -38,16 +43,21 @@ demo: $(services) $(bounded) ## Kill workers at the worst moment, and see each m
 	$(bounded) $(services) run -- go run ./examples/chaos -demo
 
 .PHONY: test
-test: $(services) $(bounded) ## Run the tests with the race detector, and list any that were skipped
-	ACKAFTER_FSYNC=off $(bounded) $(services) -install $(test_packages) run -- go run ./internal/cmd/suite -race -count=1 $(TEST_FLAGS)
+test: $(services) $(bounded) $(suite) ## Test the library on real servers, and name what is left to test-all
+	ACKAFTER_FSYNC=off $(bounded) $(services) -install postgresql run -- $(suite) -packages '$(value PACKAGES)' -- -count=1 $(TEST_FLAGS)
+
+.PHONY: test-all
+test-all: $(services) $(bounded) $(suite) ## Test every module with the race detector, including the system and documentation tests
+	ACKAFTER_FSYNC=off $(bounded) $(services) -install $(test_packages) run -- \
+		$(suite) -all $(if $(RESUME),-resume) -packages '$(value PACKAGES)' -- -race -count=1 $(TEST_FLAGS)
 
 .PHONY: test-full
-test-full: ## Also run the slow tests, and every variant at full size
-	ACKAFTER_FULL=1 $(MAKE) test
+test-full: export ACKAFTER_FULL = 1
+test-full: test-all ## Also run the slow tests, and every variant at full size
 
 .PHONY: test-short
-test-short: ## Run the tests that need no servers
-	go run ./internal/cmd/suite -short $(TEST_FLAGS)
+test-short: $(suite) ## Run the tests that need no servers
+	$(suite) -all -packages '$(value PACKAGES)' -- -short $(TEST_FLAGS)
 
 .PHONY: test-recovery
 test-recovery: $(services) ## Inject faults under steady load, and check that each configuration catches up in time
@@ -133,8 +143,8 @@ services-down: $(services) ## Stop what "make services" started, and delete its 
 
 # "go run" would forward neither signals nor the exit code. The targets are phony
 # because go build tracks its own dependencies.
-.PHONY: $(services) $(bounded) $(staticcheck) $(revive) $(apidiff)
-$(services) $(bounded):
+.PHONY: $(services) $(bounded) $(suite) $(staticcheck) $(revive) $(apidiff)
+$(services) $(bounded) $(suite):
 	@go build -o $@ ./internal/cmd/$(@F)
 
 # The linters, in the versions of tools/go.mod.

@@ -9,17 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
-// packages returns the directories below root that have tests, relative to it.
-func packages(ctx context.Context, root string) ([]string, error) {
-	modules, err := findModules(root)
-	if err != nil {
-		return nil, err
-	}
-	var dirs []string
+// listPackages returns a job for each package of the modules that has tests.
+func listPackages(ctx context.Context, root string, modules []string) (jobs []job, err error) {
 	for _, module := range modules {
 		const format = "{{if or .TestGoFiles .XTestGoFiles}}.{{slice .ImportPath (len .Module.Path)}}{{end}}"
 		list := exec.CommandContext(ctx, "go", "list", "-f", format, "./...")
@@ -30,18 +24,10 @@ func packages(ctx context.Context, root string) ([]string, error) {
 			return nil, fmt.Errorf("list the packages of module %s: %w", module, err)
 		}
 		for dir := range strings.FieldsSeq(string(out)) {
-			dirs = append(dirs, filepath.Join(module, dir))
+			jobs = append(jobs, job{module: module, dir: filepath.Join(module, dir)})
 		}
 	}
-	// Slow packages run first. Database-heavy ones are spread out, because creating or dropping a
-	// schema invalidates the cached plans of every connection.
-	first := []string{
-		"test/e2e", "brokers/kafka", "brokers/rabbitmq", "test/interop/kfake", "consumer", "cmd/ackafter/internal/doctor",
-		"inbox", "test/docs", "test/compat", "test/soak", "test/recovery", "test/interop/browser", "otel", "workers",
-	}
-	slices.Reverse(first)
-	slices.SortStableFunc(dirs, func(a, b string) int { return slices.Index(first, b) - slices.Index(first, a) })
-	return dirs, nil
+	return jobs, nil
 }
 
 // findModules returns the directories of the modules that contain code, relative to root.

@@ -3,9 +3,16 @@
 package main
 
 import (
+	"bytes"
 	"errors"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -37,6 +44,7 @@ func TestSummaryPrintsOnlyFailures(t *testing.T) {
 		require.Equal(t, c.ok, sum.close(), name)
 		require.Equal(t, !c.ok, strings.Contains(out.String(), "the reason"), name)
 		require.NotContains(t, out.String(), "chatter", name)
+		require.Equal(t, c.ok, strings.Contains(out.String(), " 0 failed"), name)
 	}
 }
 
@@ -73,13 +81,74 @@ func TestSummaryAllowsTestsThatAreLeftToTheFullRun(t *testing.T) {
 	sum := summary{out: &out, noSkips: true}
 	sum.add(result{dir: "p", events: []byte(skip)})
 	require.True(t, sum.close())
-	require.Contains(t, out.String(), "1 slow tests are left to make test-full\n")
+	require.Contains(t, out.String(), "Left to make test-full: 1 slow tests\n")
 }
 
-func TestPackagesOfAllModulesAreFound(t *testing.T) {
+func TestResumedRunCoversWhatMakeTestLeft(t *testing.T) {
 	t.Parallel()
-	dirs, err := packages(t.Context(), "../../..")
+	const events = `{"Action":"pass","Test":"TestA"}
+{"Action":"output","Test":"TestB/pooled","Output":"    a_test.go:7: ` + testmain.LeftToAll + `\n"}
+{"Action":"skip","Test":"TestB/pooled"}`
+	all := []job{{dir: "consumer"}, {dir: "inbox"}, {dir: "testkit"}, {dir: "test/docs"}, {dir: "test/e2e"}, {dir: "test/simulation"}}
+	quick := quickJobs(all)
+	require.Equal(t, []job{{dir: "consumer"}, {dir: "inbox"}, {dir: "testkit"}, {dir: "test/e2e", run: crashTests}, {dir: "test/simulation"}}, quick)
+
+	var out strings.Builder
+	sum := summary{out: &out, noSkips: true, quick: true}
+	for _, j := range quick {
+		sum.add(result{dir: j.dir, events: map[string][]byte{"inbox": []byte(events)}[j.dir]})
+	}
+	require.True(t, sum.close())
+	require.Contains(t, out.String(), "a private broker, in inbox\n")
+
+	file := filepath.Join(t.TempDir(), "bin", "resume.json")
+	require.NoError(t, sum.totals.save(file))
+	var resumed totals
+	require.NoError(t, resumed.load(file))
+	require.Equal(t, 1, resumed.Passed)
+	require.Equal(t, []job{{dir: "inbox", run: "^(TestB)$"}, {dir: "test/docs"}, {dir: "test/e2e", skip: crashTests}},
+		remainingJobs(all, resumed.Ran, resumed.LeftToAll))
+}
+
+// A renamed package or test would otherwise leave make test without notice.
+func TestNamedPackagesAndTestsExist(t *testing.T) {
+	t.Parallel()
+	const root = "../../.."
+	modules, err := findModules(root)
 	require.NoError(t, err)
-	require.Equal(t, "test/e2e", dirs[0])
-	require.Subset(t, dirs, []string{"consumer", "test/interop/model", "bench"})
+	jobs, err := listPackages(t.Context(), root, modules)
+	require.NoError(t, err)
+	for _, dir := range slices.Concat(alsoQuick[:2], heavy) {
+		require.True(t, slices.ContainsFunc(jobs, func(j job) bool { return j.dir == dir }), "%s has no tests", dir)
+	}
+
+	files, err := filepath.Glob(filepath.Join(root, crashPackage, "*_test.go"))
+	require.NoError(t, err)
+	var source []byte
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		source = append(source, text...)
+	}
+	for name := range strings.SplitSeq(strings.Trim(crashTests, "^()$"), "|") {
+		require.True(t, bytes.Contains(source, []byte("func "+name+"(")), "%s has no %s", crashPackage, name)
+	}
+}
+
+func TestHeavyPackagesRunOneAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := []job{{dir: "a"}, {dir: "test/docs"}, {dir: "b"}, {dir: "test/e2e"}, {dir: "c"}, {dir: "inbox"}, {dir: "d"}}
+		var mu sync.Mutex
+		began := time.Now()
+		starts := map[time.Duration][]string{}
+		schedule(t.Context(), jobs, func(j job) {
+			mu.Lock()
+			starts[time.Since(began)] = append(starts[time.Since(began)], j.dir)
+			mu.Unlock()
+			time.Sleep(time.Second)
+		})
+		require.ElementsMatch(t, []string{"test/e2e", "inbox", "a"}, starts[0])
+		require.ElementsMatch(t, []string{"test/docs", "b", "c"}, starts[time.Second])
+		require.ElementsMatch(t, []string{"d"}, starts[2*time.Second])
+	})
 }

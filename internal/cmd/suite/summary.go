@@ -23,12 +23,12 @@ type summary struct {
 	verbose bool // print the output of tests that pass, too
 	noSkips bool
 	noRace  bool // -race was requested but is unavailable
+	quick   bool // the run is make test
+	planned int  // how many jobs the run has
 
-	mu                      sync.Mutex
-	passed, failed, skipped int
-	leftToFull              int // not counted as skipped
-	failedPackages          []string
-	skips                   map[string][]string // by reason, the package of each skipped test
+	mu       sync.Mutex
+	finished int
+	totals   totals
 }
 
 // event is a line of go test -json.
@@ -39,6 +39,7 @@ func (s *summary) add(r result) {
 	defer s.mu.Unlock()
 	events := decode(r.events)
 	ok := r.err == nil
+	failed := 0
 	quiet := map[string]bool{}
 	lastLog := map[string]string{}
 	for _, e := range events {
@@ -49,42 +50,33 @@ func (s *summary) add(r result) {
 				lastLog[e.Test] = m[1]
 			}
 		case e.Action == "pass":
-			s.passed++
+			s.totals.Passed++
+			quiet[e.Test] = true
+		case e.Action == "skip" && lastLog[e.Test] == testmain.LeftToAll:
+			s.totals.leaveToAll(r.dir, e.Test)
 			quiet[e.Test] = true
 		case e.Action == "skip" && lastLog[e.Test] == testmain.LeftToFull:
-			s.leftToFull++
+			s.totals.LeftToFull++
 			quiet[e.Test] = true
 		case e.Action == "skip":
-			s.addSkip(r.dir, cmp.Or(lastLog[e.Test], "no reason given"))
+			s.totals.skip(r.dir, cmp.Or(lastLog[e.Test], "no reason given"))
 			quiet[e.Test] = !s.noSkips
 			ok = ok && !s.noSkips
 		case e.Action == "fail":
-			s.failed++
+			failed++
 		}
+	}
+	s.finished++
+	s.totals.Ran = append(s.totals.Ran, r.dir)
+	if !ok {
+		s.totals.Failed += max(failed, 1) // a build error, a timeout or a leak fails no single test
+		s.totals.FailedPackages = append(s.totals.FailedPackages, r.dir)
 	}
 	s.print(r, events, quiet, ok)
 }
 
 // logLine matches the first line of a message from t.Log or t.Skip.
 var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
-
-func (s *summary) addSkip(dir, reason string) {
-	if s.skips == nil {
-		s.skips = map[string][]string{}
-	}
-	s.skipped++
-	s.skips[reason] = append(s.skips[reason], dir)
-}
-
-func (s *summary) printSkips() {
-	if s.noRace {
-		fmt.Fprintln(s.out, "SKIPPED: the race detector needs cgo and a C compiler (apt install gcc libc6-dev; xcode-select --install)")
-	}
-	for _, reason := range slices.Sorted(maps.Keys(s.skips)) {
-		dirs := slices.Sorted(slices.Values(s.skips[reason]))
-		fmt.Fprintf(s.out, "SKIPPED: %s\n\t%d in %s\n", reason, len(dirs), strings.Join(slices.Compact(dirs), ", "))
-	}
-}
 
 func (s *summary) print(r result, events []event, quiet map[string]bool, ok bool) {
 	// go test attributes the report of a data race to the test that printed last, which may have passed.
@@ -97,22 +89,49 @@ func (s *summary) print(r result, events []event, quiet map[string]bool, ok bool
 	verdict := "ok  "
 	if !ok {
 		verdict = "FAIL"
-		s.failedPackages = append(s.failedPackages, r.dir)
 	}
-	fmt.Fprintf(s.out, "%s\t%-40s\t%5.1fs\t%5.1fs of processor time\n", verdict, r.dir, r.wall.Seconds(), r.cpu.Seconds())
+	fmt.Fprintf(s.out, "%s %3d/%d  %-36s %6.1fs %6.1fs CPU\n", verdict, s.finished, s.planned, r.dir, r.wall.Seconds(), r.cpu.Seconds())
+}
+
+// progress prints a line between the results.
+func (s *summary) progress(format string, args ...any) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fmt.Fprintf(s.out, format+"\n", args...)
 }
 
 // close prints the totals and reports whether the run passed.
 func (s *summary) close() bool {
-	s.printSkips()
-	if s.leftToFull > 0 {
-		fmt.Fprintf(s.out, "%d slow tests are left to make test-full\n", s.leftToFull)
+	t := s.totals
+	if s.noRace {
+		fmt.Fprintln(s.out, "SKIPPED: the race detector needs cgo and a C compiler (apt install gcc libc6-dev; xcode-select --install)")
 	}
-	if len(s.failedPackages) > 0 {
-		fmt.Fprintln(s.out, "FAIL:", strings.Join(s.failedPackages, " "))
+	skipped := 0
+	for _, reason := range slices.Sorted(maps.Keys(t.Skips)) {
+		dirs := slices.Sorted(slices.Values(t.Skips[reason]))
+		skipped += len(dirs)
+		fmt.Fprintf(s.out, "SKIPPED: %s\n\t%d in %s\n", reason, len(dirs), strings.Join(slices.Compact(dirs), ", "))
 	}
-	fmt.Fprintf(s.out, "%d passed, %d failed, %d skipped\n", s.passed, s.failed, s.skipped)
-	return len(s.failedPackages) == 0
+	if s.quick {
+		s.printLeftToAll()
+	}
+	if t.LeftToFull > 0 {
+		fmt.Fprintf(s.out, "Left to make test-full: %d slow tests\n", t.LeftToFull)
+	}
+	if len(t.FailedPackages) > 0 {
+		fmt.Fprintln(s.out, "FAIL:", strings.Join(t.FailedPackages, " "))
+	}
+	fmt.Fprintf(s.out, "%d passed, %d failed, %d skipped\n", t.Passed, t.Failed, skipped)
+	return t.Failed == 0
+}
+
+func (s *summary) printLeftToAll() {
+	fmt.Fprintln(s.out, "Left to make test-all:")
+	fmt.Fprintln(s.out, "\tthe race detector and the other modules")
+	fmt.Fprintln(s.out, "\tthe system, interop and documentation tests in test/, the examples and the development tools")
+	if dirs := slices.Sorted(maps.Keys(s.totals.LeftToAll)); len(dirs) > 0 {
+		fmt.Fprintln(s.out, "\tthe tests that need PgBouncer or a private broker, in", strings.Join(dirs, ", "))
+	}
 }
 
 func decode(lines []byte) (events []event) {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // ProgramsVariable names a directory that Binary searches first.
@@ -69,8 +71,14 @@ func programs() map[string]program {
 
 // Binary returns the path of an installed program, or a *MissingProgramError. It searches PATH
 // and, for servers, the usual installation directories.
+//
+// In make test it finds only the programs of PostgreSQL, and [Require] leaves a test that needs
+// another, such as a private broker, to make test-all.
 func Binary(name string) (string, error) {
 	known := programs()[name]
+	if testmain.Quick() && known.debian != "postgresql" {
+		return "", errLeftToAll
+	}
 	// RabbitMQ's start script runs erl from PATH.
 	if _, err := exec.LookPath("erl"); err != nil && name == "rabbitmq-server" {
 		return "", &MissingProgramError{Program: name, Package: known.debian}

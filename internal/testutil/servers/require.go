@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/internal/testutil/checkout"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // Unavailable skips a test whose prerequisite is missing, or fails it if CI=true. The reason
@@ -23,6 +24,8 @@ func Require(t testing.TB, err error) {
 	t.Helper()
 	var program *MissingProgramError
 	switch {
+	case errors.Is(err, errLeftToAll):
+		t.Skip(testmain.LeftToAll)
 	case errors.As(err, &program):
 		Unavailable(t, program.Error())
 	case errors.Is(err, checkout.ErrNoServer), errors.Is(err, errNeedsUnix):
@@ -52,4 +55,7 @@ func RequireShared(t testing.TB, variable string) string {
 	return address
 }
 
-var errNeedsUnix = errors.New("private servers need Linux or macOS; on Windows, use WSL")
+var (
+	errNeedsUnix = errors.New("private servers need Linux or macOS; on Windows, use WSL")
+	errLeftToAll = errors.New(testmain.LeftToAll)
+)

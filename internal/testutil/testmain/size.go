@@ -22,8 +22,17 @@ func Variants[T any](nth int, all []T) []T {
 	return Size(all[nth%len(all):][:1], all)
 }
 
-// LeftToFull is the reason that [SkipUnlessFull] gives. It is the only skip that CI allows.
-const LeftToFull = "slow; make test-full runs it"
+// The reasons for leaving a test to a longer command. They are the only skips that CI allows.
+const (
+	LeftToAll  = "needs a program other than PostgreSQL; make test-all runs it"
+	LeftToFull = "slow; make test-full runs it"
+)
+
+// QuickVariable is set for the tests that make test runs.
+const QuickVariable = "ACKAFTER_QUICK"
+
+// Quick reports whether the test runs as part of make test.
+func Quick() bool { return os.Getenv(QuickVariable) != "" }
 
 // SkipUnlessFull leaves a slow test to a [Full] run. Every guarantee must keep a test that does not call it.
 func SkipUnlessFull(t *testing.T) {

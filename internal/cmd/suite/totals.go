@@ -1,0 +1,60 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// resumeFile holds the totals of the last make test, for -resume.
+const resumeFile = "bin/tests/resume.json"
+
+// totals are the results of a run so far.
+type totals struct {
+	Passed, Failed int
+	LeftToFull     int
+	Ran            []string            // directories
+	FailedPackages []string            // directories
+	Skips          map[string][]string // by reason, the directory of each skipped test
+	LeftToAll      map[string][]string // by directory, the names of top-level tests
+}
+
+func (t *totals) skip(dir, reason string) {
+	if t.Skips == nil {
+		t.Skips = map[string][]string{}
+	}
+	t.Skips[reason] = append(t.Skips[reason], dir)
+}
+
+func (t *totals) leaveToAll(dir, test string) {
+	if t.LeftToAll == nil {
+		t.LeftToAll = map[string][]string{}
+	}
+	parent, _, _ := strings.Cut(test, "/")
+	if !slices.Contains(t.LeftToAll[dir], parent) {
+		t.LeftToAll[dir] = append(t.LeftToAll[dir], parent)
+	}
+}
+
+func (t *totals) save(file string) error {
+	encoded, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(file, encoded, 0o644)
+}
+
+func (t *totals) load(file string) error {
+	encoded, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(encoded, t)
+}
