@@ -39,6 +39,11 @@ type Config struct {
 	// the rest of consumer.Config.HandlerTimeout, which is then at least as long. Zero means 10 s.
 	CommitTimeout time.Duration
 
+	// IdleTimeout makes the server end a handler's transaction that is idle for this long, so that a
+	// frozen worker cannot block the redelivery of its messages. It also works behind a pooler, and must
+	// exceed consumer.Config.HandlerTimeout. Zero keeps the server's idle_in_transaction_session_timeout.
+	IdleTimeout time.Duration
+
 	// AllowAsyncCommit lets [Inbox.Check] accept synchronous_commit = off. A server crash can then
 	// lose transactions whose messages were already acknowledged.
 	AllowAsyncCommit bool
@@ -53,6 +58,7 @@ func (c Config) withDefaults() Config {
 	c.Schema = cmp.Or(c.Schema, migrations.DefaultSchema)
 	c.Isolation = cmp.Or(c.Isolation, pgx.ReadCommitted)
 	c.LockTimeout = min(cmp.Or(c.LockTimeout, 5*time.Second), math.MaxInt32*time.Millisecond) // the server's maximum
+	c.IdleTimeout = min(c.IdleTimeout, math.MaxInt32*time.Millisecond)
 	c.ClaimTimeout = min(cmp.Or(c.ClaimTimeout, max(15*time.Second, 2*c.LockTimeout)), maxTimeout)
 	c.CommitTimeout = min(cmp.Or(c.CommitTimeout, 10*time.Second), maxTimeout)
 	return c
@@ -82,6 +88,7 @@ func (c Config) validate(pool *pgxpool.Pool) error {
 		v.Add("ClaimTimeout", "must exceed LockTimeout (%v), is %v", c.LockTimeout, c.ClaimTimeout)
 	}
 	v.NotNegative("CommitTimeout", int64(c.CommitTimeout))
+	v.NotNegative("IdleTimeout", int64(c.IdleTimeout))
 	if pool == nil {
 		return errors.Join(errors.New("inbox: the pool is nil"), v.Err())
 	}

@@ -3,14 +3,12 @@ package inbox
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 )
 
 // drainStatements is the SQL of a drainSession.
@@ -66,8 +64,7 @@ select key, message_id, topic, size, postponed, state from (
 		and ` + inChain + `
 		order by sequence limit (select least(4000, 16000 / greatest(count(*), 1)) from keys)) r
 ) listed order by since, first, key, sequence`,
-		begun: fmt.Sprintf(`select pg_catalog.pg_current_xact_id()::text, pg_catalog.set_config('lock_timeout', '%d', true)`,
-			pgtext.Milliseconds(shortLockTimeout)),
+		begun: `select pg_catalog.pg_current_xact_id()::text, ` + setTimeoutsSQL(cfg, shortLockTimeout),
 		take: `with taken as (delete from ` + table + ` where ctid = any (array(
 	select r.ctid from unnest($3::text[]) given (id), lateral (select ctid from ` + table + `
 		where subscriber_id = $1::text and message_id between id and id and unfinished = 0 and ` + runnable + `

@@ -118,6 +118,9 @@ func (s *retrySession) lock(ctx context.Context, id string, size int) (f *consum
 		return nil, err
 	}
 	p := pipeline.New()
+	if s.in.cfg.IdleTimeout > 0 {
+		p.Add("select " + setTimeoutsSQL(s.in.cfg, s.in.cfg.LockTimeout))
+	}
 	if s.layout.Citus {
 		layout.AddLockTimeout(p, s.in.cfg.LockTimeout)
 	}

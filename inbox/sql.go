@@ -49,11 +49,18 @@ type statements struct {
 // after a second. The runner then splits the batch.
 const batchLockTimeout = 100 * time.Millisecond
 
+// setTimeoutsSQL returns an expression that sets the timeouts of a handler's transaction.
+func setTimeoutsSQL(cfg Config, lockTimeout time.Duration) string {
+	const set = `pg_catalog.set_config('%s', '%d', true)`
+	sql := fmt.Sprintf(set, "lock_timeout", pgtext.Milliseconds(lockTimeout))
+	if cfg.IdleTimeout > 0 {
+		sql += " || " + fmt.Sprintf(set, "idle_in_transaction_session_timeout", pgtext.Milliseconds(cfg.IdleTimeout))
+	}
+	return sql
+}
+
 func newStatements(cfg Config) statements {
 	table := pgx.Identifier{cfg.Schema, "processed_messages"}.Sanitize()
-	setLockTimeout := func(d time.Duration) string {
-		return fmt.Sprintf(`pg_catalog.set_config('lock_timeout', '%d', true)`, pgtext.Milliseconds(d))
-	}
 	insert := `insert into ` + table + ` (subscriber_id, message_id, payload_hash)
 `
 	const once = `
@@ -61,10 +68,10 @@ on conflict (subscriber_id, message_id) do nothing`
 	return statements{
 		begin: "begin isolation level " + string(cfg.Isolation),
 		claim: insert + `select $1::text, id, hash from unnest($2::text[], $3::bytea[]) as given (id, hash)
-where (select ` + setLockTimeout(cfg.lockTimeoutFor(2)) + `) is not null
+where (select ` + setTimeoutsSQL(cfg, cfg.lockTimeoutFor(2)) + `) is not null
 order by id collate "C"` + once + `
 returning message_id`,
-		claimOne: insert + `values ($1::text, $2::text, case when ` + setLockTimeout(cfg.LockTimeout) + ` is not null then $3::bytea end)` + once,
+		claimOne: insert + `values ($1::text, $2::text, case when ` + setTimeoutsSQL(cfg, cfg.LockTimeout) + ` is not null then $3::bytea end)` + once,
 		insert:   insert + `values ($1::text, $2::text, $3::bytea)`,
 		lookup: `select message_id, payload_hash, processed_at, pg_catalog.statement_timestamp() from ` + table + `
 where subscriber_id = $1::text and message_id = any ($2::text[])`,
