@@ -40,8 +40,8 @@ type SQLTx interface {
 
 // Writer is [Write] with options. The zero value uses the defaults. It is safe for concurrent use.
 type Writer struct {
-	// Schema holds the table. Empty means the inbox's schema in a handler, and
-	// migrations.DefaultSchema elsewhere.
+	// Schema holds the table. Empty means the inbox's schema in a handler, the app's schema on a
+	// connection that an ackafter.App has opened, and migrations.DefaultSchema elsewhere.
 	Schema string
 	// LockKeys serializes transactions that write events with the same topic and key, so the events
 	// are published in commit order. Use it if the writers lock no common row. Each key takes an
