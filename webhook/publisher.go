@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
+	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/validate"
 )
 
@@ -27,7 +28,7 @@ type PublisherConfig struct {
 	// error or panic counts as a failed attempt, and consumer.Permanent sets the event aside permanently.
 	// An error that wraps consumer.ErrOutage costs no attempt unless it persists while other events
 	// are delivered. For a problem of one receiver, wrap brokers.ErrBackPressure instead.
-	// Lookup must be safe for concurrent use and must honor its context.
+	// Lookup must be safe for concurrent use and must honor its context. At most 128 calls run at once.
 	Lookup func(context.Context, *consumer.Message) (Receiver, error)
 
 	// ReceiverName returns the name of the receiver that Lookup will return, without blocking. Events
@@ -89,7 +90,12 @@ type Publisher struct {
 	cfg      PublisherConfig
 	client   *http.Client
 	failures *failureTracker
+	lookups  chan struct{} // a semaphore
 }
+
+// maxLookups keeps a broadcast from queuing thousands of queries ahead of those of the application.
+// It is well above the default Concurrency, so that slow lookups for one receiver do not block others.
+const maxLookups = 128
 
 // NewPublisher returns a publisher, or an error if cfg is invalid. It does not connect.
 func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
@@ -118,7 +124,7 @@ func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 		cfg.ReceiverName = func(m *consumer.Message) string { return cmp.Or(host, m.Topic) }
 	}
 	failures := &failureTracker{failingAfter: cfg.FailingAfter, streaks: map[receiverID]failureStreak{}}
-	return &Publisher{cfg: cfg, failures: failures, client: &http.Client{
+	return &Publisher{cfg: cfg, failures: failures, lookups: make(chan struct{}, maxLookups), client: &http.Client{
 		Transport:     cfg.Transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}, nil
@@ -147,10 +153,14 @@ func (p *Publisher) Target(m *consumer.Message) brokers.Target {
 func (p *Publisher) Publish(ctx context.Context, ms []*consumer.Message) []error {
 	results := slices.Repeat([]error{brokers.ErrNotSent}, len(ms))
 	slots := make(chan struct{}, p.cfg.Concurrency)
-	c := &publishCall{cfg: &p.cfg, client: p.client, failures: p.failures}
+	c := &publishCall{cfg: &p.cfg, client: p.client, failures: p.failures, lookups: p.lookups}
 	// A request that the deadline interrupts would reach its receiver twice.
 	deadline, hasDeadline := ctx.Deadline()
 	lastStart := deadline.Add(-min(p.cfg.Timeout, time.Until(deadline)/2))
+	if hasDeadline {
+		c.tooLate = make(chan struct{})
+		defer time.AfterFunc(time.Until(lastStart), func() { close(c.tooLate) }).Stop()
+	}
 	var all sync.WaitGroup
 	for n, lane := range lanes(ms) {
 		slots <- struct{}{}
@@ -159,7 +169,7 @@ func (p *Publisher) Publish(ctx context.Context, ms []*consumer.Message) []error
 			blocked := false
 			for _, i := range lane {
 				waited := n >= p.cfg.Concurrency || i != lane[0]
-				if blocked || ctx.Err() != nil || (waited && hasDeadline && time.Now().After(lastStart)) {
+				if blocked || ctx.Err() != nil || (waited && syncutil.Closed(c.tooLate)) {
 					return
 				}
 				results[i] = errGoexit
@@ -206,7 +216,9 @@ type publishCall struct {
 	cfg          *PublisherConfig
 	client       *http.Client
 	failures     *failureTracker
-	timedOutURLs sync.Map // further events for these URLs fail without waiting
+	lookups      chan struct{}
+	tooLate      chan struct{} // closed once an event that had to wait must not be sent; nil without a deadline
+	timedOutURLs sync.Map      // further events for these URLs fail without waiting
 }
 
 func (c *publishCall) attempt(callCtx context.Context, m *consumer.Message) (err error) {
@@ -215,9 +227,12 @@ func (c *publishCall) attempt(callCtx context.Context, m *consumer.Message) (err
 			err = fmt.Errorf("webhook: panic in PublisherConfig.Lookup, Transport or OnReceiverFailure: %v", p)
 		}
 	}()
+	if !c.awaitLookup(callCtx) {
+		return brokers.ErrNotSent
+	}
 	ctx, cancel := context.WithTimeout(callCtx, c.cfg.Timeout)
 	defer cancel()
-	to, err := c.cfg.Lookup(ctx, m)
+	to, err := c.lookup(ctx, m)
 	if err != nil {
 		return fmt.Errorf("webhook: PublisherConfig.Lookup: %w", err)
 	}
@@ -233,6 +248,22 @@ func (c *publishCall) attempt(callCtx context.Context, m *consumer.Message) (err
 		return err
 	}
 	return c.record(callCtx, id, m.ID, send(c.client, req))
+}
+
+// awaitLookup reports whether the caller may call lookup, and must then do so.
+func (c *publishCall) awaitLookup(ctx context.Context) bool {
+	select {
+	case c.lookups <- struct{}{}:
+		return true
+	case <-c.tooLate:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+func (c *publishCall) lookup(ctx context.Context, m *consumer.Message) (Receiver, error) {
+	defer func() { <-c.lookups }()
+	return c.cfg.Lookup(ctx, m)
 }
 
 // checkReceiver returns an error if no request may be sent to u.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -80,12 +81,14 @@ type queue struct {
 	schema   string
 	name     string
 	timeline bool
+	stores   func() chan struct{} // a semaphore, so that a flood of requests cannot take every connection
 	sql      struct{ store, acquire, prepare, fetch, lookAhead, settle string }
 }
 
 func newQueue(cfg Config) queue {
 	inSchema := func(sql string) string { return fmt.Sprintf(sql, pgx.Identifier{cfg.Schema}.Sanitize()) }
 	q := queue{pool: cfg.Pool, schema: cfg.Schema, name: cfg.Name, timeline: cfg.Timeline}
+	q.stores = sync.OnceValue(func() chan struct{} { return make(chan struct{}, max(int(cfg.Pool.Stat().MaxConns())*3/4, 1)) })
 	q.sql.store = inSchema(storeSQL)
 	q.sql.acquire = inSchema(acquireSQL)
 	q.sql.prepare = inSchema(prepareSQL)
@@ -105,6 +108,12 @@ func newOrderMonitor(cfg Config, log *slog.Logger) *sequence.Monitor {
 
 // store inserts m unless it has a receipt. A concurrent duplicate waits for the first commit.
 func (q *queue) store(ctx context.Context, m *consumer.Message, hash []byte) error {
+	select {
+	case q.stores() <- struct{}{}:
+		defer func() { <-q.stores() }()
+	case <-ctx.Done():
+		return fmt.Errorf("earlier deliveries are still waiting for the database, or for connections of the pool: %w", ctx.Err())
+	}
 	return pgtx.WithConn(ctx, q.pool, func(conn *pgxpool.Conn) error {
 		for {
 			err := q.insert(ctx, conn, m, hash)
