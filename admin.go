@@ -2,12 +2,14 @@ package ackafter
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -130,10 +132,21 @@ func (a *admin) probeDatabase(w http.ResponseWriter, r *http.Request) {
 func ping(ctx context.Context, pool *pgxpool.Pool) error {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	if err := pool.Ping(ctx); err != nil {
-		return fmt.Errorf("ackafter: connect to PostgreSQL: %w", err)
+	err := pool.Ping(ctx)
+	switch {
+	case err == nil:
+		return nil
+	case isTLSMismatch(err) && len(pool.Config().ConnConfig.Fallbacks) == 0: // otherwise another attempt has failed too
+		return fmt.Errorf("ackafter: connect to PostgreSQL: %w: %w", err, errTLS)
 	}
-	return nil
+	return fmt.Errorf("ackafter: connect to PostgreSQL: %w", err)
+}
+
+var errTLS = pgerr.NewConfigError("check sslmode and sslrootcert")
+
+func isTLSMismatch(err error) bool {
+	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
+		strings.Contains(err.Error(), "server refused TLS connection") // pgx has no type for it
 }
 
 // awaitDatabase repeats a step of the startup for as long as it fails and the database is unavailable.

@@ -177,7 +177,7 @@ func TestSlowConsumersDoNotStarveAnother(t *testing.T) {
 			}
 			f.drain(quick)
 			if size > 0 {
-				require.EqualValues(t, 3, blocked.Load(), "each has a quarter of the pool")
+				require.EqualValues(t, 3, blocked.Load(), "each leaves a connection to the others")
 			}
 		})
 	}
@@ -292,7 +292,6 @@ func TestOpenNamesInvalidSettings(t *testing.T) {
 func TestRunNamesInvalidRegistrations(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	f.cfg.DatabaseURL = withPoolSize(t, f.cfg.DatabaseURL, 2)
 	for want, register := range map[string]func(*ackafter.App){
 		`two consumers are named "a"`: func(app *ackafter.App) {
 			app.Consume(f.consumer("a", memory.New()))
@@ -311,10 +310,6 @@ func TestRunNamesInvalidRegistrations(t *testing.T) {
 		"two publishers have the destination": func(app *ackafter.App) {
 			app.Publish(memory.NewPublisher(memory.New()))
 			app.Publish(memory.NewPublisher(memory.New()))
-		},
-		"the pool has 2 connections, but needs at least 3": func(app *ackafter.App) {
-			app.Consume(f.consumer("a", memory.New()))
-			app.Consume(f.consumer("b", memory.New()))
 		},
 		`consumer "a": consumer.Config`: func(app *ackafter.App) { app.Consume(f.consumer("a", nil)) },
 	} {
@@ -371,11 +366,4 @@ func TestShutdownIsBounded(t *testing.T) {
 	app := f.open()
 	app.Add(component)
 	require.ErrorContains(t, f.start(app)(), "did not stop within 200ms")
-}
-
-func TestConnectionsLimitIdleTransactions(t *testing.T) {
-	t.Parallel()
-	var limit string
-	require.NoError(t, newFixture(t).open().Pool().QueryRow(t.Context(), "show idle_in_transaction_session_timeout").Scan(&limit))
-	require.Equal(t, "5min", limit)
 }

@@ -25,13 +25,21 @@ import (
 
 // Config configures an [App]. Keep is required, and so is either DatabaseURL or Pool.
 type Config struct {
-	// DatabaseURL is the address of PostgreSQL, in the format of [pgxpool.New]. Each consumer and
-	// publisher gets a pool of its own, so that none can starve another. If the URL sets
-	// pool_max_conns, they share one pool of that size, as they do with Pool.
+	// DatabaseURL is the address of PostgreSQL, in the format of [pgxpool.New]. All parts of the app share
+	// its connections, and no consumer, route or publisher can take them all. Their number is
+	// pool_max_conns if the URL sets it. Otherwise it is ten, plus those that the parts can use at once,
+	// within three quarters of the server's limit. Connections are opened on demand, and closed after 30
+	// idle seconds.
 	DatabaseURL string
 
-	// Pool is an existing pool to use instead of DatabaseURL. The app divides its connections among
-	// the consumers and publishers, and does not close it. Set its OnNotice hook to [inbox.OnNotice].
+	// ConfigurePool, if not nil, can change the settings from DatabaseURL after the app has applied its
+	// defaults, for example to add a tracer or a BeforeConnect hook that fetches a token. MaxConns is zero
+	// unless the URL sets it; leave it so to keep the app's sizing. The app adds its own hooks afterwards.
+	ConfigurePool func(*pgxpool.Config)
+
+	// Pool is an existing pool to use instead of DatabaseURL. The app shares it in the same way, but
+	// neither configures nor closes it. Set its OnNotice hook to [inbox.OnNotice]. If you set Schema, also set
+	// it in the [outbox.Writer] of your own transactions.
 	Pool *pgxpool.Pool
 
 	// Keep is how long deduplication records are kept. Choose more than the longest time after which
@@ -61,6 +69,11 @@ type Config struct {
 	// StopWithin limits how long Run takes to return after SIGTERM or the cancellation of its context.
 	// Zero means 25 s, which fits the 30 s that Kubernetes allows.
 	StopWithin time.Duration
+
+	// SkipSignalHandling leaves SIGTERM and interrupts to the program, which stops the app by canceling
+	// the context of Run. Set it if Run is one of several goroutines, as with errgroup or fx. Otherwise
+	// a signal stops only the app, and the process keeps running.
+	SkipSignalHandling bool
 
 	// Logger is the logger of every package. Nil means slog.Default().
 	Logger *slog.Logger
@@ -112,6 +125,8 @@ func (c Config) validate() error {
 		v.Add("DatabaseURL", "is empty: set it to an address such as postgres://user@host/database, or set Pool")
 	case c.DatabaseURL != "" && c.Pool != nil:
 		v.Add("DatabaseURL", "set only one of DatabaseURL and Pool")
+	case c.ConfigurePool != nil && c.Pool != nil:
+		v.Add("ConfigurePool", "cannot change an existing Pool: set DatabaseURL instead")
 	}
 	switch {
 	case c.Keep == 0:

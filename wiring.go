@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/validate"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/retention"
@@ -24,6 +26,8 @@ type registrations struct {
 	publishers []outbox.Config
 	components []consumer.Runnable
 	checks     []func(context.Context) error // startup checks of packages that do not run
+	usesKeys   bool
+	usesSteps  bool
 }
 
 // validate returns the errors that no single part can detect.
@@ -52,7 +56,7 @@ func (r registrations) validate() error {
 // wiring creates the parts of an app from its registrations, and runs them.
 type wiring struct {
 	cfg   Config
-	pools *pools
+	conns *connections
 	admin *admin
 
 	runnables []consumer.Runnable
@@ -89,15 +93,15 @@ func (w *wiring) build(ctx context.Context, r registrations) error {
 		return err
 	}
 	publishers := slices.Clone(r.publishers)
-	if err := w.assignConnections(consumers, publishers); err != nil {
+	if err := w.shareConnections(ctx, r, consumers, publishers); err != nil {
 		return err
 	}
 	var errs []error
 	for _, cfg := range consumers {
-		errs = append(errs, w.addRunner(ctx, cfg))
+		errs = append(errs, w.addRunner(cfg))
 	}
 	for _, cfg := range publishers {
-		errs = append(errs, w.addDispatcher(ctx, cfg))
+		errs = append(errs, w.addDispatcher(cfg))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -105,7 +109,7 @@ func (w *wiring) build(ctx context.Context, r registrations) error {
 	for _, component := range r.components {
 		w.add(fmt.Sprintf("%T", component), component)
 	}
-	w.runnables = append(w.runnables, cleaner{w.cfg.forRetention(w.pools.common), w.runners}, newOutboxWatch(w.cfg, w.pools.common, publishers))
+	w.runnables = append(w.runnables, cleaner{w.cfg.forRetention(w.conns.pool), w.runners}, newOutboxWatch(w.cfg, w.conns.pool, publishers))
 
 	for _, check := range r.checks {
 		if err := w.admin.awaitDatabase(ctx, withTimeout(check)); err != nil {
@@ -113,7 +117,7 @@ func (w *wiring) build(ctx context.Context, r registrations) error {
 		}
 	}
 	if watch := w.cfg.Telemetry.Tables; watch != nil {
-		return w.keep(watch(w.pools.common, w.cfg.Schema))
+		return w.keep(watch(w.conns.pool, w.cfg.Schema))
 	}
 	return nil
 }
@@ -128,7 +132,7 @@ func withTimeout(check func(context.Context) error) func(context.Context) error 
 
 // runnerConfigs protects each consumer against a restore if it can, and otherwise warns.
 func (w *wiring) runnerConfigs(ctx context.Context, consumers []Consumer) ([]consumer.Config[pgx.Tx], error) {
-	in, err := inbox.NewWithConfig(w.pools.common, w.cfg.forInbox())
+	in, err := inbox.NewWithConfig(w.conns.pool, w.cfg.forInbox())
 	if err != nil {
 		return nil, err
 	}
@@ -153,11 +157,16 @@ func (w *wiring) runnerConfigs(ctx context.Context, consumers []Consumer) ([]con
 var errNoReplay = errors.New("the source cannot deliver them again: use a synchronous standby, " +
 	"or, if it wraps a Kafka source, give it the method Unwrap() consumer.Source")
 
-// dispatcherWorkers is the number of batches that a publisher sends at once.
-const dispatcherWorkers = 4
+const (
+	// dispatcherWorkers is the number of batches that a publisher sends at once.
+	dispatcherWorkers = 4
+	// stepConnections is the default of steps.Config.MaxConns.
+	stepConnections = 4
+)
 
-// assignConnections limits each part to its share of a shared pool, so that none can starve another.
-func (w *wiring) assignConnections(consumers []consumer.Config[pgx.Tx], publishers []outbox.Config) error {
+// shareConnections sizes the connections for the parts that use the app's pool. It lowers the concurrency
+// of each to what it can get, so that its workers do not time out waiting for each other.
+func (w *wiring) shareConnections(ctx context.Context, r registrations, consumers []consumer.Config[pgx.Tx], publishers []outbox.Config) error {
 	var limits []*int
 	for i := range consumers {
 		if consumers[i].Inbox == nil {
@@ -166,24 +175,33 @@ func (w *wiring) assignConnections(consumers []consumer.Config[pgx.Tx], publishe
 	}
 	for i := range publishers {
 		if publishers[i].Pool == nil {
+			publishers[i].Pool = w.conns.pool
 			publishers[i].Workers = cmp.Or(publishers[i].Workers, dispatcherWorkers)
 			limits = append(limits, &publishers[i].Workers)
 		}
 	}
-	if !w.pools.shared() {
-		return nil
+	var wanted, separate int
+	for _, limit := range limits {
+		wanted += min(*limit, math.MaxInt16) // the sum must not overflow
 	}
-	size := int(w.pools.common.Config().MaxConns)
-	available := size - 1 // the library leaves one free for queries outside of transactions
-	if available < len(limits) {
-		return fmt.Errorf("ackafter: the pool has %d connections, but needs at least %d: one for each consumer and publisher, and one "+
-			"for other queries; raise pool_max_conns, or set only Config.DatabaseURL and let the app size its pools", size, len(limits)+1)
+	if r.usesKeys {
+		wanted += pgtx.MaxReserved
 	}
-	divide(available, limits)
+	if r.usesSteps {
+		separate = int(cmp.Or(w.cfg.Steps.MaxConns, stepConnections))
+	}
+	grow := func(ctx context.Context) error { return w.conns.grow(ctx, w.cfg.Logger, wanted, separate) }
+	if err := w.admin.awaitDatabase(ctx, withTimeout(grow)); err != nil {
+		return err
+	}
+	w.conns.expect(len(limits))
+	for _, limit := range limits {
+		*limit = min(*limit, w.conns.budget.MaxPerPart())
+	}
 	return nil
 }
 
-func (w *wiring) addRunner(ctx context.Context, cfg consumer.Config[pgx.Tx]) (err error) {
+func (w *wiring) addRunner(cfg consumer.Config[pgx.Tx]) (err error) {
 	name := fmt.Sprintf("consumer %q", cfg.Subscriber)
 	defer func() {
 		if err != nil {
@@ -191,11 +209,9 @@ func (w *wiring) addRunner(ctx context.Context, cfg consumer.Config[pgx.Tx]) (er
 		}
 	}()
 	if cfg.Inbox == nil {
-		pool, err := w.pools.forPart(ctx, cfg.MaxTransactions+1, cfg.HandlerTimeout)
-		if err != nil {
-			return err
-		}
-		cfg.Inbox, err = inbox.NewWithConfig(pool, w.cfg.forInbox())
+		inboxConfig := w.cfg.forInbox()
+		inboxConfig.IdleTimeout = cmp.Or(inboxConfig.IdleTimeout, w.conns.idleTimeout(cfg.HandlerTimeout))
+		cfg.Inbox, err = inbox.NewWithConfig(w.conns.pool, inboxConfig)
 		if err != nil {
 			return err
 		}
@@ -220,17 +236,10 @@ func (w *wiring) addRunner(ctx context.Context, cfg consumer.Config[pgx.Tx]) (er
 	return w.watchHealth(cfg.Subscriber, runner)
 }
 
-func (w *wiring) addDispatcher(ctx context.Context, cfg outbox.Config) (err error) {
+func (w *wiring) addDispatcher(cfg outbox.Config) error {
 	subscriber := outbox.Subscriber
 	if cfg.Destination != "" {
 		subscriber += "/" + cfg.Destination
-	}
-	if cfg.Pool == nil {
-		// A dispatcher limits the idle time of its own transactions.
-		cfg.Pool, err = w.pools.forPart(ctx, cfg.Workers+2, commonIdleTimeout)
-		if err != nil {
-			return err
-		}
 	}
 	dispatcher, err := outbox.New(cfg)
 	if err != nil {
@@ -272,7 +281,7 @@ func (w *wiring) logSettings(ctx context.Context) {
 		slog.String("schema", w.cfg.Schema),
 		slog.String("keep", keep),
 		slog.Bool("timeline", w.cfg.Timeline),
-		slog.Int("max_connections", w.pools.size()),
+		slog.Int("max_connections", w.conns.budget.Connections()),
 		slog.String("admin", w.admin.addr),
 		slog.Bool("web_ui", w.cfg.Authenticate != nil),
 		slog.String("stop_within", w.cfg.StopWithin.String()),

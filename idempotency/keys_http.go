@@ -147,12 +147,13 @@ func (k *Keys) respond(w http.ResponseWriter, r *http.Request, call Call, answer
 
 func (k *Keys) serve(operation string, h httpHandler, w http.ResponseWriter, r *http.Request) (Call, Answer, error) {
 	if isSafe(r.Method) {
-		answer, err := k.newTransaction(&submission{}).runReadOnly(r.Context(), func(ctx context.Context, tx pgx.Tx) (Answer, error) {
+		call := Call{Operation: operation}
+		answer, err := k.newTransaction(&submission{call: call}).runReadOnly(r.Context(), func(ctx context.Context, tx pgx.Tx) (Answer, error) {
 			response := newRecorder(w)
 			err := h(tx, response, r.WithContext(ctx))
 			return response.result(), err
 		})
-		return Call{Operation: operation}, answer, err
+		return call, answer, err
 	}
 	call, body, err := readRequest(&k.cfg, operation, w, r)
 	if err != nil {

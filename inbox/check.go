@@ -28,9 +28,9 @@ import (
 // A transient error wraps [consumer.ErrOutage].
 func (in *Inbox) Check(ctx context.Context, p consumer.Plan) error {
 	heartbeat.Offer(ctx, workertable.New(in.pool, in.cfg.Schema))
-	if p.Transactions > int(in.pool.Config().MaxConns) {
+	if connections := in.budget.Connections(); p.Transactions > connections {
 		return fmt.Errorf("inbox: consumer.Config.MaxTransactions is %d, and the pool has only %d connections: "+
-			"raise pool_max_conns, or lower MaxTransactions", p.Transactions, in.pool.Config().MaxConns)
+			"raise pool_max_conns, or lower MaxTransactions", p.Transactions, connections)
 	}
 	if p.Transactions == 1 && in.pool.Config().MaxConns == 1 {
 		p.Warn(fmt.Sprintf("transactions may take all %d connections of the pool, so a handler that uses the pool beside its tx "+
@@ -188,7 +188,11 @@ func (s settings) validate(cfg Config, p consumer.Plan) error {
 				"(%s): lower the first or raise the second", p.HandlerTimeout, limit, name)
 		}
 	}
-	tooShort("idle_in_transaction_session_timeout", s.idleInTransaction)
+	if cfg.IdleTimeout > 0 {
+		tooShort("inbox.Config.IdleTimeout", cfg.IdleTimeout)
+	} else {
+		tooShort("idle_in_transaction_session_timeout", s.idleInTransaction)
+	}
 	tooShort("transaction_timeout", s.transactionMax)
 	if s.statementMax > 0 && cfg.LockTimeout >= s.statementMax {
 		report("LockTimeout is %v, and the server ends statements after %v (statement_timeout): lower the first or raise the second, "+

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/puddle/v2"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/migrations"
 )
@@ -22,7 +23,7 @@ import (
 // backup, blocks an optional migration. It logs that with slog.Default, and continues the work in
 // the background until it is done or the pool is closed. See [migrations.Start].
 func Open(ctx context.Context, url string, cfg Config) (*Inbox, *pgxpool.Pool, error) {
-	poolConfig, err := pgxpool.ParseConfig(url)
+	poolConfig, err := pgtx.ParseConfig(url)
 	if err != nil {
 		return nil, nil, fmt.Errorf("inbox: %w", err)
 	}

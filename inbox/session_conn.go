@@ -20,7 +20,7 @@ func (s *session) connect(ctx context.Context) error {
 	}
 	var err error
 	if s.runsHandlers {
-		s.conn.Pooled, s.conn.Slot, err = s.in.budget.Acquire(ctx)
+		s.conn.Pooled, s.conn.Slot, err = s.in.budget.Acquire(ctx, pgtx.Part{Name: s.subscriber})
 	} else {
 		s.conn.Pooled, err = pgtx.Acquire(ctx, s.in.pool)
 	}

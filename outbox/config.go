@@ -34,7 +34,8 @@ type Config struct {
 	// has more than one, the Publisher may query it too.
 	Pool *pgxpool.Pool
 	// Publisher sends the events; see NewPublisher in package webhook and in the broker packages.
-	// If it is an io.Closer, Run closes it before returning.
+	// If it is an io.Closer, Run closes it before returning. A wrapper needs the method
+	// Unwrap() brokers.Publisher, through which the dispatcher finds Close and [brokers.Targeter].
 	Publisher brokers.Publisher
 	// Schema holds the tables. Empty means migrations.DefaultSchema.
 	Schema string

@@ -3,6 +3,7 @@ package pgtx
 import (
 	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,30 +12,66 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// stallInterval is how long callers wait without any slot being released before the overflow
-// connection is offered, and how long that connection may be idle before it is closed.
-const stallInterval = 100 * time.Millisecond
+// MaxReserved is the largest number of slots that a Budget keeps free for idle parts. That many
+// parts can hang before the others have to wait for them.
+const MaxReserved = 4
 
-// Budget limits the connections of one pool that the library holds while user code runs. It has
-// one slot fewer than the pool has connections, so user code that queries the pool always makes
-// progress. A pool of one connection is not limited.
+// Part identifies a user of a [Budget]: a consumer, a publisher or a route.
+type Part struct {
+	Name string
+	// Route is set if handlers of other parts may be waiting for this one, directly or over HTTP.
+	Route bool
+}
+
+// Budget shares out the connections of one pool that the library holds while user code runs. It has
+// one slot fewer than the pool has connections, so user code that queries the pool always makes progress.
 //
-// The holders of all slots may themselves be waiting for a slot, for example when handlers call
-// idempotency.Keys.Do, directly or over HTTP. When callers wait and no slot is released, the Budget
-// therefore serves them, one at a time, on an overflow connection that has the pool's configuration
-// but is not part of it. It replaces the connection that the Budget withholds.
+// A free slot goes to the waiting part that holds the fewest, and among equals to the caller that
+// has waited longest. A part that holds a slot leaves one free for each idle part that was announced
+// with [Budget.Expect], up to [MaxReserved].
 //
-// A Budget is safe for concurrent use, and serves waiting callers in order of arrival.
+// A Budget is safe for concurrent use.
 type Budget struct {
-	pool     *pgxpool.Pool
-	slots    chan *pgxpool.Pool // holds pool once per free slot; nil if there is no limit
-	overflow chan *pgxpool.Pool // holds the overflow pool while it is open and free
-	waiting  atomic.Int32
-	released atomic.Bool // a slot was released since the monitor's last tick
+	waiting atomic.Int32
 
-	mu         sync.Mutex
-	monitoring bool
-	waited     bool // a caller began to wait since the monitor's last tick
+	mu        sync.Mutex
+	main      source
+	extension source // see Extend
+	overflow  source // see monitor
+	rejected  time.Time
+	shares    map[Part]*share // of the parts that hold a slot or wait for one
+	expected  int
+	holding   int // the number of parts that hold a slot
+	arrivals  int64
+	stall     stallState
+}
+
+// source is a pool and the slots that its connections provide. The zero value has none.
+type source struct {
+	pool       *pgxpool.Pool
+	size, used int
+}
+
+func (s *source) free() int { return s.size - s.used }
+
+// share is the state of one part.
+type share struct {
+	part    Part
+	held    int
+	waiters []*waiter
+}
+
+type waiter struct {
+	arrival int64
+	granted chan Slot // capacity 1
+}
+
+// precedes reports whether s gets a slot before other. Both have waiters.
+func (s *share) precedes(other *share) bool {
+	if s.held != other.held {
+		return s.held < other.held
+	}
+	return s.waiters[0].arrival < other.waiters[0].arrival
 }
 
 // budgets is process-wide because packages that are configured independently have only the pool in
@@ -43,13 +80,7 @@ var budgets sync.Map // weak.Pointer[pgxpool.Pool] to weak.Pointer[Budget]
 
 // BudgetOf returns the Budget that all users of pool share. Call it once and keep the result.
 func BudgetOf(pool *pgxpool.Pool) *Budget {
-	b := &Budget{pool: pool, overflow: make(chan *pgxpool.Pool, 1)}
-	if n := min(pool.Stat().MaxConns()-1, maxSlots); n > 0 {
-		b.slots = make(chan *pgxpool.Pool, n)
-		for range n {
-			b.slots <- pool
-		}
-	}
+	b := &Budget{main: source{pool: pool, size: max(maxConns(pool)-1, 1)}, shares: map[Part]*share{}}
 	key := weak.Make(pool)
 	value := weak.Make(b)
 	for {
@@ -65,132 +96,212 @@ func BudgetOf(pool *pgxpool.Pool) *Budget {
 	}
 }
 
-// maxSlots bounds the memory of a Budget whose pool is configured as practically unlimited.
-const maxSlots = 1 << 16
+func maxConns(pool *pgxpool.Pool) int { return int(pool.Stat().MaxConns()) }
 
-// Acquire waits for a slot and takes a connection. After releasing or hijacking the connection,
-// the caller must release the slot. A timeout wraps [ErrPoolExhausted] if that was the cause.
-func (b *Budget) Acquire(ctx context.Context) (*pgxpool.Conn, Slot, error) {
-	for overflow := b.overflow; ; overflow = nil {
-		slot, err := b.reserve(ctx, overflow)
-		if err != nil {
-			return nil, Slot{}, err
-		}
-		pool := slot.pool
-		conn, err := Acquire(ctx, pool)
-		if err == nil {
-			return conn, slot, nil
-		}
-		slot.Release()
-		if pool == b.pool {
-			return nil, Slot{}, err
-		}
-		// The server rejected the overflow connection. Wait for a regular slot.
-	}
+// Expect announces n more parts, for which the others must leave slots free. A negative n withdraws them.
+func (b *Budget) Expect(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.expected += n
+	b.grant()
 }
+
+// Extend adds the connections of another pool, because a pool cannot grow. They are used only while
+// half of the first pool is busy. Call it at most once. The caller closes the pool.
+func (b *Budget) Extend(pool *pgxpool.Pool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.extension = source{pool: pool, size: maxConns(pool)}
+	b.grant()
+}
+
+// Connections returns the size of the pool and its extension.
+func (b *Budget) Connections() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return maxConns(b.main.pool) + b.extension.size
+}
+
+// MaxPerPart returns the number of slots that one part can hold while all others are idle.
+func (b *Budget) MaxPerPart() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return max(b.main.size+b.extension.size-b.reserved(1), 1)
+}
+
+// reserved returns the number of slots to keep free while the given number of parts hold one.
+func (b *Budget) reserved(holding int) int { return min(max(b.expected-holding, 0), MaxReserved) }
 
 // HasWaiters reports whether a caller is waiting in Acquire. A holder that runs many transactions
 // on one connection should then release it.
 func (b *Budget) HasWaiters() bool { return b.waiting.Load() > 0 }
 
-func (b *Budget) reserve(ctx context.Context, overflow <-chan *pgxpool.Pool) (Slot, error) {
-	if b.slots == nil {
-		return Slot{pool: b.pool}, nil
-	}
-	select {
-	case pool := <-b.slots:
-		return Slot{b, pool}, nil
-	default:
-	}
-	b.waiting.Add(1)
-	defer b.waiting.Add(-1)
-	b.startMonitor()
-	select {
-	case pool := <-b.slots:
-		return Slot{b, pool}, nil
-	case pool := <-overflow:
-		return Slot{b, pool}, nil
-	case <-ctx.Done():
-		if b.connecting() {
-			return Slot{}, ctx.Err()
+// rejectionDelay is how long only the main pool is used after another one has failed to connect.
+const rejectionDelay = time.Second
+
+// Acquire waits for a slot and takes a connection. After releasing or hijacking the connection,
+// the caller must release the slot. A timeout wraps [ErrPoolExhausted] if that was the cause.
+func (b *Budget) Acquire(ctx context.Context, part Part) (*pgxpool.Conn, Slot, error) {
+	for {
+		slot, err := b.awaitSlot(ctx, part)
+		if err != nil {
+			return nil, Slot{}, err
 		}
-		return Slot{}, exhausted(b.pool, ctx.Err())
+		conn, err := Acquire(ctx, slot.source.pool)
+		if err == nil {
+			return conn, slot, nil
+		}
+		if slot.source == &b.main || ctx.Err() != nil {
+			slot.Release()
+			return nil, Slot{}, err
+		}
+		// The server may have no more connections, while those of the main pool still work.
+		b.mu.Lock()
+		b.rejected = time.Now()
+		b.mu.Unlock()
+		slot.Release()
 	}
 }
 
-// connecting reports whether a slot holder has no connection yet, as during an outage.
-func (b *Budget) connecting() bool { return int(b.pool.Stat().AcquiredConns()) < cap(b.slots) }
+func (b *Budget) awaitSlot(ctx context.Context, part Part) (Slot, error) {
+	b.mu.Lock()
+	s := b.shares[part]
+	if s == nil {
+		s = &share{part: part}
+		b.shares[part] = s
+	}
+	if from := b.sourceFor(s); from != nil {
+		defer b.mu.Unlock()
+		return b.take(s, from), nil
+	}
+	b.arrivals++
+	w := &waiter{arrival: b.arrivals, granted: make(chan Slot, 1)}
+	s.waiters = append(s.waiters, w)
+	b.waiting.Add(1)
+	b.startMonitor()
+	b.mu.Unlock()
 
-func (b *Budget) startMonitor() {
+	select {
+	case slot := <-w.granted:
+		return slot, nil
+	case <-ctx.Done():
+		return b.stopWaiting(ctx, s, w)
+	}
+}
+
+// stopWaiting withdraws w, unless it has just been granted a slot.
+func (b *Budget) stopWaiting(ctx context.Context, s *share, w *waiter) (Slot, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.waited = true
-	if !b.monitoring {
-		b.monitoring = true
-		b.released.Store(false)
-		go b.monitor()
+	i := slices.Index(s.waiters, w)
+	if i < 0 {
+		return <-w.granted, nil
 	}
+	s.waiters = slices.Delete(s.waiters, i, i+1)
+	b.waiting.Add(-1)
+	b.forgetIfIdle(s)
+	if int(b.main.pool.Stat().AcquiredConns()) < b.main.used { // a holder is still connecting, as during an outage
+		return Slot{}, ctx.Err()
+	}
+	return Slot{}, exhausted(b.main.pool, ctx.Err())
 }
 
-// monitor opens the overflow pool when the budget stalls. It closes that pool and exits after an
-// interval in which no caller had to wait.
-func (b *Budget) monitor() {
-	var overflow *pgxpool.Pool
-	for {
-		time.Sleep(stallInterval)
-		if b.stopMonitor(overflow != nil) {
-			break
-		}
-		if stalled := !b.released.Swap(false) && b.HasWaiters(); stalled && overflow == nil {
-			cfg := b.pool.Config()
-			cfg.MaxConns = 1
-			cfg.MinConns = 0
-			cfg.MinIdleConns = 0
-			if pool, err := pgxpool.NewWithConfig(context.Background(), cfg); err == nil { // connects on first use
-				overflow = pool
-				b.overflow <- pool
+// sourceFor returns the source from which s may take a slot now, or nil if it has to wait.
+func (b *Budget) sourceFor(s *share) *source {
+	poolSize := b.main.size + 1
+	if s.part.Route && s.held >= poolSize {
+		return nil // clients decide a route's concurrency, so it must not use up the extension
+	}
+	canConnect := time.Since(b.rejected) >= rejectionDelay
+	extra := 0
+	if canConnect {
+		extra = b.extension.free()
+	}
+	unreserved := b.main.free() + extra
+	if s.held > 0 {
+		unreserved -= b.reserved(b.holding)
+	}
+	switch {
+	case unreserved > 0 && extra > 0 && b.halfBusy():
+		return &b.extension
+	case unreserved > 0:
+		return &b.main
+	case canConnect && b.overflow.free() > 0 && b.mayOverflow(s):
+		return &b.overflow
+	}
+	return nil
+}
+
+// halfBusy reports whether the rest of the main pool should be left to the program's own queries.
+func (b *Budget) halfBusy() bool {
+	stat := b.main.pool.Stat()
+	return 2*max(b.main.used, int(stat.AcquiredConns())) >= int(stat.MaxConns())
+}
+
+// grant gives the free slots to the waiters that may take them.
+func (b *Budget) grant() {
+	for b.HasWaiters() {
+		var next *share
+		var from *source
+		for _, s := range b.shares {
+			if len(s.waiters) == 0 || (next != nil && next.precedes(s)) {
+				continue
+			}
+			if available := b.sourceFor(s); available != nil {
+				next, from = s, available
 			}
 		}
-	}
-	if overflow != nil {
-		overflow.Close()
+		if next == nil {
+			return
+		}
+		w := next.waiters[0]
+		next.waiters = next.waiters[1:]
+		b.waiting.Add(-1)
+		w.granted <- b.take(next, from)
 	}
 }
 
-// stopMonitor reports whether the monitor must exit, and if so withdraws its overflow pool.
-func (b *Budget) stopMonitor(hasOverflow bool) bool {
+func (b *Budget) take(s *share, from *source) Slot {
+	if s.held == 0 {
+		b.holding++
+	}
+	s.held++
+	from.used++
+	return Slot{budget: b, share: s, source: from}
+}
+
+func (b *Budget) release(s *share, from *source) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.waited || b.HasWaiters() {
-		b.waited = false
-		return false
+	from.used--
+	s.held--
+	if s.held == 0 {
+		b.holding--
 	}
-	if hasOverflow {
-		select {
-		case <-b.overflow:
-		default:
-			return false // in use
-		}
+	if from != &b.overflow {
+		b.stall.released = true
 	}
-	b.monitoring = false
-	return true
+	b.forgetIfIdle(s)
+	b.grant()
+}
+
+func (b *Budget) forgetIfIdle(s *share) {
+	if s.held == 0 && len(s.waiters) == 0 {
+		delete(b.shares, s.part)
+	}
 }
 
 // Slot is one unit of a [Budget]. The zero value holds nothing. It is not safe for concurrent use.
 type Slot struct {
 	budget *Budget
-	pool   *pgxpool.Pool
+	share  *share
+	source *source
 }
 
 // Release returns the slot to its Budget. Further calls do nothing.
 func (s *Slot) Release() {
-	switch b := s.budget; {
-	case b == nil:
-	case s.pool == b.pool:
-		b.released.Store(true)
-		b.slots <- s.pool
-	default:
-		b.overflow <- s.pool
+	if s.budget != nil {
+		s.budget.release(s.share, s.source)
 	}
 	*s = Slot{}
 }

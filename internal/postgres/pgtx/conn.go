@@ -1,5 +1,5 @@
 // Package pgtx is the library's policy for using a connection pool: when a connection is closed
-// instead of reused ([Release]), how many connections may be held while user code runs ([Budget]),
+// instead of reused ([Release]), how connections are shared while user code runs ([Budget]),
 // when a commit is durable ([CheckCommit]), which privileges each package needs ([Components]), and
 // which tables and privileges exist ([ReadCatalog]).
 package pgtx

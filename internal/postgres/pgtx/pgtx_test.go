@@ -51,7 +51,7 @@ func within(t *testing.T, timeout time.Duration) context.Context {
 // hold acquires a connection from the budget of pool, as an independent package would.
 func hold(t *testing.T, pool *pgxpool.Pool) (conn *pgxpool.Conn, release func()) {
 	t.Helper()
-	conn, slot, err := pgtx.BudgetOf(pool).Acquire(within(t, 20*time.Second))
+	conn, slot, err := pgtx.BudgetOf(pool).Acquire(within(t, 20*time.Second), pgtx.Part{})
 	require.NoError(t, err)
 	release = func() { conn.Release(); slot.Release() }
 	t.Cleanup(release)
@@ -69,7 +69,7 @@ func TestBudgetLeavesOneConnectionAndOverflowsByOne(t *testing.T) {
 		require.EqualValues(t, 2, pool.Stat().AcquiredConns())
 		require.NoError(t, pool.Ping(t.Context()))
 
-		_, _, err := pgtx.BudgetOf(pool).Acquire(within(t, 300*time.Millisecond))
+		_, _, err := pgtx.BudgetOf(pool).Acquire(within(t, 300*time.Millisecond), pgtx.Part{})
 		require.ErrorIs(t, err, pgtx.ErrPoolExhausted)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 
@@ -105,7 +105,7 @@ func TestBudgetUsesAPoolOfOneAsItIs(t *testing.T) {
 	t.Parallel()
 	pool := newPool(t, 1, nil)
 	hold(t, pool)
-	_, _, err := pgtx.BudgetOf(pool).Acquire(within(t, time.Second))
+	_, _, err := pgtx.BudgetOf(pool).Acquire(within(t, time.Second), pgtx.Part{})
 	require.ErrorIs(t, err, pgtx.ErrPoolExhausted)
 }
 
@@ -113,7 +113,7 @@ func TestBudgetFreesTheSlotWhenConnectingFails(t *testing.T) {
 	t.Parallel()
 	budget := pgtx.BudgetOf(newPool(t, 2, func(context.Context, *pgx.Conn) error { return io.EOF }))
 	for range 3 {
-		_, _, err := budget.Acquire(within(t, 20*time.Second))
+		_, _, err := budget.Acquire(within(t, 20*time.Second), pgtx.Part{})
 		require.ErrorIs(t, err, io.EOF)
 	}
 }
@@ -186,7 +186,7 @@ func BenchmarkAcquire(b *testing.B) {
 	b.Run("budget", func(b *testing.B) {
 		budget := pgtx.BudgetOf(pool)
 		for b.Loop() {
-			conn, slot, err := budget.Acquire(b.Context())
+			conn, slot, err := budget.Acquire(b.Context(), pgtx.Part{})
 			if err != nil {
 				b.Fatal(err)
 			}

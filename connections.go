@@ -1,0 +1,190 @@
+package ackafter
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
+	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+)
+
+const (
+	defaultPoolSize = 10
+	connectTimeout  = 10 * time.Second
+	// maxConnIdleTime is short, because other processes may need the server's connections.
+	maxConnIdleTime = 30 * time.Second
+	// idleTransactionLimit is long, because the app does not know the program's own transactions.
+	idleTransactionLimit = 5 * time.Minute
+)
+
+// connections holds the pool that all parts of an app share. It is safe for concurrent use.
+type connections struct {
+	pool   *pgxpool.Pool
+	budget *pgtx.Budget
+	owned  bool // the app has created pool
+	grows  bool // the user has not fixed the number of connections
+
+	expected         atomic.Int64 // the parts that the app has announced to budget
+	extension        atomic.Pointer[pgxpool.Pool]
+	serverLimitsIdle atomic.Bool // idle_in_transaction_session_timeout is set for the role or the server
+}
+
+// newConnections does not connect.
+func newConnections(ctx context.Context, app Config) (*connections, error) {
+	if app.Pool != nil {
+		return &connections{pool: app.Pool, budget: pgtx.BudgetOf(app.Pool)}, nil
+	}
+	cfg, err := poolConfig(app)
+	if err != nil {
+		return nil, err
+	}
+	c := &connections{owned: true, grows: cfg.MaxConns == 0}
+	cfg.MaxConns = cmp.Or(cfg.MaxConns, defaultPoolSize)
+	cfg.MinConns = min(cfg.MinConns, cfg.MaxConns)
+	cfg.MinIdleConns = min(cfg.MinIdleConns, cfg.MaxConns)
+	pgtx.InstallOnNotice(cfg.ConnConfig)
+	userHook := cfg.AfterConnect
+	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
+		if userHook != nil {
+			if err := userHook(ctx, conn); err != nil {
+				return err
+			}
+		}
+		outboxrow.SetDefaultSchema(conn, app.Schema)
+		return c.limitIdleTransactions(ctx, conn)
+	}
+	c.pool, err = pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
+	if err != nil {
+		return nil, fmt.Errorf("ackafter: create a pool: %w", err)
+	}
+	c.budget = pgtx.BudgetOf(c.pool)
+	return c, nil
+}
+
+// poolConfig applies the app's defaults to the settings that the URL omits, and then Config.ConfigurePool.
+func poolConfig(app Config) (*pgxpool.Config, error) {
+	cfg, err := pgtx.ParseConfig(app.DatabaseURL)
+	if err != nil {
+		return nil, fmt.Errorf("ackafter.Config.DatabaseURL: %w", err)
+	}
+	var given map[string]string
+	if plain, err := pgx.ParseConfig(app.DatabaseURL); err == nil { // unlike pgxpool, it keeps the pool's parameters
+		given = plain.RuntimeParams
+	}
+	if given["pool_max_conns"] == "" {
+		cfg.MaxConns = 0
+	}
+	if given["pool_max_conn_idle_time"] == "" {
+		cfg.MaxConnIdleTime = maxConnIdleTime
+	}
+	if given["pool_health_check_period"] == "" {
+		cfg.HealthCheckPeriod = maxConnIdleTime / 3 // the check closes idle connections
+	}
+	if given["application_name"] == "" {
+		cfg.ConnConfig.RuntimeParams["application_name"] = "ackafter " + programName()
+	}
+	cfg.ConnConfig.ConnectTimeout = cmp.Or(cfg.ConnConfig.ConnectTimeout, connectTimeout)
+	if app.ConfigurePool != nil {
+		app.ConfigurePool(cfg)
+	}
+	return cfg, nil
+}
+
+func programName() string {
+	path, err := os.Executable()
+	if err != nil {
+		return "app"
+	}
+	return filepath.Base(path)
+}
+
+// limitIdleTransactions makes the server end a transaction whose process has frozen or lost its network.
+// It keeps a limit that is already set. It does nothing behind a pooler, recognized by its own process
+// IDs, because the setting would stay on a server connection that other clients use.
+func (c *connections) limitIdleTransactions(ctx context.Context, conn *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	var pooler, limited bool
+	err := conn.QueryRow(ctx, `select pg_backend_pid() <> $1::int8, current_setting('idle_in_transaction_session_timeout') <> '0'`,
+		pgx.QueryExecModeExec, int64(conn.PgConn().PID())).Scan(&pooler, &limited)
+	if err != nil {
+		return err
+	}
+	c.serverLimitsIdle.Store(limited)
+	if pooler || limited {
+		return nil
+	}
+	_, err = conn.Exec(ctx, fmt.Sprintf("set idle_in_transaction_session_timeout = %d", idleTransactionLimit.Milliseconds()))
+	return err
+}
+
+// idleTimeout returns the default of inbox.Config.IdleTimeout for a consumer.
+func (c *connections) idleTimeout(handlerTimeout time.Duration) time.Duration {
+	if !c.owned || c.serverLimitsIdle.Load() {
+		return 0
+	}
+	return max(time.Minute, handlerTimeout, 2*handlerTimeout) // doubling may overflow
+}
+
+// serverLimitSQL selects the number of connections that the server permits this role in this database.
+const serverLimitSQL = `select least(
+	current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int,
+	(select nullif(rolconnlimit, -1) from pg_catalog.pg_roles where rolname = session_user),
+	(select nullif(datconnlimit, -1) from pg_catalog.pg_database where datname = current_database()))`
+
+// grow adds up to wanted connections, unless the user has fixed their number. It leaves a quarter of
+// the server's limit to other clients. separate is the number of the app's connections outside the pool.
+func (c *connections) grow(ctx context.Context, log *slog.Logger, wanted, separate int) error {
+	if !c.grows {
+		return nil
+	}
+	limit := math.MaxInt32
+	err := c.pool.QueryRow(ctx, serverLimitSQL, pgx.QueryExecModeExec).Scan(&limit)
+	if err != nil && !pgerr.IsUndefinedOrDenied(err) {
+		return fmt.Errorf("ackafter: read the server's connection limit: %w", err)
+	}
+	base := defaultPoolSize + separate
+	if base >= limit {
+		log.WarnContext(ctx, "the app can use up all connections that the server permits: lower pool_max_conns, or raise the server's limit",
+			"connections", base, "limit", limit)
+	}
+	size := min(wanted, limit-limit/4-base)
+	if size <= 0 {
+		return nil
+	}
+	extension, err := pgtx.NewLike(context.WithoutCancel(ctx), c.pool, int32(size))
+	if err != nil {
+		return fmt.Errorf("ackafter: create a pool: %w", err)
+	}
+	c.extension.Store(extension)
+	c.budget.Extend(extension)
+	return nil
+}
+
+// expect makes the users of the pool leave connections free for n more parts.
+func (c *connections) expect(n int) {
+	c.expected.Add(int64(n))
+	c.budget.Expect(n)
+}
+
+// close closes the connections that the app has opened, and waits for those that are in use.
+func (c *connections) close() {
+	c.budget.Expect(-int(c.expected.Swap(0))) // Config.Pool outlives the app
+	if extension := c.extension.Load(); extension != nil {
+		defer extension.Close()
+	}
+	if c.owned {
+		c.pool.Close()
+	}
+}

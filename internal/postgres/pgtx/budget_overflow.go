@@ -1,0 +1,82 @@
+package pgtx
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// The holders of all slots may themselves be waiting for a slot, for example when handlers call
+// idempotency.Keys.Do. When callers wait and no slot is released, a Budget therefore serves them, one at
+// a time, on an overflow connection that has the pool's configuration but is not part of it. It replaces
+// the connection that the Budget withholds, so a pool of one connection has none.
+
+// stallInterval is how long callers wait without any slot being released before the overflow
+// connection is offered, and how long that connection may be idle before it is closed.
+const stallInterval = 100 * time.Millisecond
+
+// stallState is guarded by the lock of its Budget.
+type stallState struct {
+	monitoring bool
+	waited     bool // a caller began to wait since the monitor's last tick
+	released   bool // a slot was released since then
+}
+
+// mayOverflow reports whether s may use the overflow connection. Expected parts already have reserved
+// slots, so among them it is kept for a route that others may be waiting for.
+func (b *Budget) mayOverflow(s *share) bool {
+	return b.expected == 0 || (s.part.Route && s.held == 0)
+}
+
+func (b *Budget) startMonitor() {
+	if !b.stall.monitoring {
+		b.stall = stallState{monitoring: true}
+		go b.monitor()
+	}
+	b.stall.waited = true
+}
+
+// monitor runs until an interval passes in which no caller had to wait.
+func (b *Budget) monitor() {
+	for {
+		time.Sleep(stallInterval)
+		overflow, done := b.tick()
+		if overflow != nil {
+			overflow.Close()
+		}
+		if done {
+			return
+		}
+	}
+}
+
+// tick opens the overflow pool if the budget has stalled. Once the monitor is done, it returns that pool.
+func (b *Budget) tick() (unused *pgxpool.Pool, done bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.stall.waited && !b.HasWaiters() && b.overflow.used == 0 {
+		unused = b.overflow.pool
+		b.overflow = source{}
+		b.stall.monitoring = false
+		return unused, true
+	}
+	stalled := !b.stall.released && b.HasWaiters()
+	b.stall = stallState{monitoring: true}
+	if stalled && b.overflow.pool == nil && maxConns(b.main.pool) > 1 {
+		if pool, err := NewLike(context.Background(), b.main.pool, 1); err == nil {
+			b.overflow = source{pool: pool, size: 1}
+		}
+	}
+	b.grant() // also after rejectionDelay has passed
+	return nil, false
+}
+
+// NewLike returns a pool of the given size that has the settings and hooks of pool. It connects on first use.
+func NewLike(ctx context.Context, pool *pgxpool.Pool, size int32) (*pgxpool.Pool, error) {
+	cfg := pool.Config()
+	cfg.MaxConns = size
+	cfg.MinConns = 0
+	cfg.MinIdleConns = 0
+	return pgxpool.NewWithConfig(ctx, cfg)
+}
