@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/ackafter/ackafter/internal/operation/origin"
+	"github.com/ackafter/ackafter/internal/replay"
 )
 
 // messageContext tells packages outbox and steps which message a handler is working on. Unlike
@@ -53,6 +54,10 @@ func (c *messageContext) Value(key any) any {
 		return c
 	case scopeKey:
 		return c.handlerScope
+	case replay.Key:
+		if c.m != nil && replay.EndsFrom(c.Context).Covers(c.m.Position) {
+			return replay.Message{Time: sentAt(c.m)}
+		}
 	}
 	return c.Context.Value(key)
 }

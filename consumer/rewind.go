@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/checkpoint"
+	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/internal/validate"
 )
 
@@ -75,7 +76,8 @@ func runGuarded(ctx context.Context, guard *checkpoint.Guard,
 			if !keeper.Attached() {
 				return errNoCheckpoints
 			}
-			return serve(checkpoint.NewContext(ctx, keeper), stream) // the inbox needs it, whatever a wrapper passes
+			ctx = checkpoint.NewContext(ctx, keeper) // the inbox needs it, whatever a wrapper passes
+			return serve(replay.WithEnds(ctx, keeper.ReplayEnds), stream)
 		})
 	})
 }

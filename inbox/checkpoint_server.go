@@ -6,14 +6,9 @@ import (
 	"errors"
 
 	"github.com/ackafter/ackafter/internal/checkpoint"
+	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 )
-
-// serverSQL identifies the server in the sense of checkpoint.Store, given the name of the table
-// checkpoints as $1. A promoted standby or a restored cluster has another start time. A database or
-// table that was restored within a running server has another file.
-const serverSQL = `pg_catalog.concat((extract(epoch from pg_catalog.pg_postmaster_start_time()) * 1000000)::int8, ' ',
-	pg_catalog.pg_relation_filepath(pg_catalog.to_regclass($1::text)))`
 
 // verifiedServerKey is the key in CustomData for the server of a connection without a pooler.
 const verifiedServerKey = "ackafter server"
@@ -31,14 +26,13 @@ func (s *session) sendClaim(ctx context.Context, p *pipeline.Pipeline) error {
 	if keeper == nil {
 		return s.send(ctx, p)
 	}
-	store := checkpointStore{in: s.in, subscriber: s.subscriber}
-	expected := keeper.ServerFor(store)
+	expected := keeper.ServerFor(s.in.Checkpoints(s.subscriber))
 	if expected == "" || s.pg().CustomData()[verifiedServerKey] == expected {
 		return s.send(ctx, p)
 	}
 	var server string
 	var backend uint32
-	p.Add("select "+serverSQL+", pg_catalog.pg_backend_pid()", store.table("checkpoints")).OnRow = func(values [][]byte) {
+	p.Add("select "+checkpointtable.ServerSQL+", pg_catalog.pg_backend_pid()", checkpointtable.Name(s.in.cfg.Schema)).OnRow = func(values [][]byte) {
 		server = string(values[0])
 		backend = binary.BigEndian.Uint32(values[1])
 	}

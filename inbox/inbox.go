@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
@@ -34,6 +35,7 @@ type Inbox struct {
 	duplicates      duplicateBuffer
 	layout          atomic.Pointer[layout.Layout] // set by Check
 	layoutGuard     layout.Guard
+	checkpoints     *checkpointtable.Table
 	subscribers     sync.Map // subscriber name to *subscriberState
 	prepares        bool     // prepared statements outlive a transaction
 	canDefer        bool     // queued statements may be sent with the commit, which bypasses tracers
@@ -71,6 +73,7 @@ func NewWithConfig(pool *pgxpool.Pool, cfg Config) (*Inbox, error) {
 	conn := pool.Config().ConnConfig
 	return &Inbox{pool: pool, budget: pgtx.BudgetOf(pool), cfg: cfg, sql: newStatements(cfg), failed: newFailureStatements(cfg),
 		attempts: newAttemptStatements(cfg), order: newOrderStatements(cfg), backlog: newDrainStatements(cfg), cutoff: newCutoffStatements(cfg),
+		checkpoints: checkpointtable.New(pool, cfg.Schema),
 		layoutGuard: layout.NewGuard(cfg.Schema), prepares: prepares(conn), canDefer: prepares(conn) && conn.Tracer == nil}, nil
 }
 

@@ -12,13 +12,17 @@ import (
 	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/operation/timeline"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/operation"
 )
 
-// withContextHeaders returns events with the operation ID and trace context of ctx. It modifies
-// neither events nor their headers.
+// withContextHeaders returns events with the operation ID and trace context of ctx, and marks those
+// of a replayed message. It modifies neither events nor their headers.
 func withContextHeaders(ctx context.Context, events []Event) []Event {
 	inherited := origin.Headers(ctx)
+	if _, replayed := replay.From(ctx); replayed {
+		inherited = append(inherited, [2]string{replay.Header, "true"})
+	}
 	if len(inherited) == 0 {
 		return events
 	}

@@ -15,7 +15,8 @@ import (
 // EnqueueDue moves the scheduled events of a destination whose Event.NotBefore has passed into the
 // outbox, and returns their number. A [Dispatcher] does this itself; call it periodically if only
 // Debezium reads the outbox. An empty schema means migrations.DefaultSchema. Any number of processes
-// may call it concurrently. An event that an open transaction is changing is left for a later call.
+// may call it concurrently. An event that an open transaction is changing is left for a later call,
+// and so is every event while a Kafka consumer of the schema reads messages again after a restore.
 func EnqueueDue(ctx context.Context, pool *pgxpool.Pool, schema, destination string) (total int, err error) {
 	if pool == nil {
 		return 0, errors.New("outbox: the pool is nil")
@@ -25,7 +26,7 @@ func EnqueueDue(ctx context.Context, pool *pgxpool.Pool, schema, destination str
 	}
 	cfg := Config{Pool: pool, Schema: schema, Destination: destination}.withDefaults()
 	for s := newStore(cfg); ; {
-		n, err := s.enqueueDue(ctx)
+		n, err := s.enqueueDue(ctx, cfg.Logger)
 		if err != nil {
 			return total, fmt.Errorf("outbox: %w", err)
 		}
@@ -45,7 +46,7 @@ func (d *Dispatcher) moveScheduled(ctx context.Context, due, stop <-chan struct{
 		case <-stop:
 			return
 		}
-		moved, err := d.store.enqueueDue(ctx)
+		moved, err := d.store.enqueueDue(ctx, d.cfg.Logger)
 		d.health.record(enqueuing, err)
 		if moved > 0 {
 			d.Wake()

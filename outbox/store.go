@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/operation/timeline"
+	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
@@ -31,6 +33,7 @@ type store struct {
 	schema, destination, subscriber string
 	owner                           string // identifies the dispatcher's leases
 
+	timers    *checkpointtable.Gate
 	available atomic.Pointer[features] // as of the last poll
 }
 
@@ -49,6 +52,7 @@ func newStore(c Config) *store {
 	return &store{
 		pool: c.Pool, sql: newStatements(c), timeout: c.DatabaseTimeout, timeline: c.Timeline,
 		schema: c.Schema, destination: c.Destination, subscriber: c.subscriber(), owner: rand.Text(),
+		timers: checkpointtable.NewGate(c.Schema),
 	}
 }
 
@@ -104,8 +108,14 @@ func (s *store) transact(ctx context.Context, add func(*pgx.Batch)) error {
 	return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
 }
 
-// enqueueDue moves one batch of due events from outbox_scheduled to the outbox.
-func (s *store) enqueueDue(ctx context.Context) (events int, err error) {
+// enqueueDue moves one batch of due events from outbox_scheduled to the outbox. It moves none while
+// a replay may still cancel them.
+func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, err error) {
+	gateCtx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	if open, err := s.timers.Open(gateCtx, s.pool, log); !open {
+		return 0, err
+	}
 	err = s.transact(ctx, func(b *pgx.Batch) {
 		b.Queue(s.sql.lockScheduled, int32(outboxrow.Lane(s.destination, "")))
 		b.Queue(s.sql.enqueueDue, s.destination).Exec(func(tag pgconn.CommandTag) error {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/internal/checkpoint"
 )
 
@@ -50,18 +49,23 @@ func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client,
 		Partition: checkpoint.Partition{Group: r.settings.group, Topic: id.topic, TopicID: s.topicID, Number: int(id.number)},
 		Committed: -1,
 		FirstOffset: func(ctx context.Context, t time.Time) (int64, error) {
-			return firstOffset(ctx, client, r.settings.isolation, id, t)
+			if t.IsZero() {
+				return listOffset(ctx, client, r.settings.isolation, id, timestampStart)
+			}
+			return listOffset(ctx, client, r.settings.isolation, id, t.UnixMilli())
+		},
+		EndOffset: func(ctx context.Context) (int64, error) {
+			return listOffset(ctx, client, r.settings.isolation, id, timestampEnd)
 		},
 	}
 	if stored, ok := commits[id.number]; ok && sameTopic(stored.commitMetadata, s.commitMetadata) {
 		a.Committed = stored.offset
 		a.Mark = stored.mark
+		a.Drained = stored.drained
 	}
 	var err error
 	s.checkpoints, err = r.keeper.Start(ctx, a)
 	switch {
-	case err != nil && ctx.Err() == nil:
-		return s, fmt.Errorf("franz: %w: %w", kafka.ErrOffsetOutOfRange, err)
 	case err != nil:
 		return s, err
 	case a.Committed >= 0:
@@ -69,6 +73,7 @@ func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client,
 			s.offset = kgo.NewOffset().At(at).WithEpoch(-1)
 		}
 		s.commit = true
+		s.drainedBefore = a.Drained && s.checkpoints.Offset() == a.Committed
 	case s.commit:
 		s.checkpoints.Restart(s.offset.EpochOffset().Offset)
 	default:
@@ -77,14 +82,9 @@ func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client,
 	return s, nil
 }
 
-// firstOffset implements checkpoint.Assignment.FirstOffset.
-func firstOffset(ctx context.Context, client *kgo.Client, isolation int8, id partitionID, t time.Time) (int64, error) {
+func listOffset(ctx context.Context, client *kgo.Client, isolation int8, id partitionID, timestamp int64) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	timestamp := int64(timestampStart)
-	if !t.IsZero() {
-		timestamp = t.UnixMilli()
-	}
 	offset, ok := listOffsets(ctx, client, isolation, timestamp, []partitionID{id})[id]
 	if !ok {
 		return -1, fmt.Errorf("the leader of %s does not report its offsets", id)
@@ -100,7 +100,7 @@ func closeCheckpoints(starts map[partitionID]start) {
 
 // saveCheckpoints stores the offsets in due as checkpoints, unless keeper is nil. It returns the
 // metadata to commit with each.
-func saveCheckpoints(ctx context.Context, keeper *checkpoint.Keeper, due map[*partition]mark) (map[partitionID]commitMetadata, error) {
+func saveCheckpoints(ctx context.Context, keeper *checkpoint.Keeper, due map[*partition]pendingCommit) (map[partitionID]commitMetadata, error) {
 	var marks map[*checkpoint.Tracker]string
 	if keeper != nil {
 		offsets := make(map[*checkpoint.Tracker]int64, len(due))
@@ -117,6 +117,7 @@ func saveCheckpoints(ctx context.Context, keeper *checkpoint.Keeper, due map[*pa
 	for p := range due {
 		m := p.start.commitMetadata
 		m.mark = marks[p.start.checkpoints]
+		m.drained = due[p].drained
 		metadata[p.partitionID] = m
 	}
 	return metadata, nil

@@ -14,19 +14,26 @@ import (
 	"github.com/ackafter/ackafter/internal/checkpoint"
 )
 
-// commitOffsets commits those of ps that have advanced.
+// pendingCommit is the position of a partition in a commit.
+type pendingCommit struct {
+	mark
+	drained bool
+}
+
+// commitOffsets commits those of ps that have advanced or are drained.
 func commitOffsets(ctx context.Context, client *kgo.Client, keeper *checkpoint.Keeper, ps []*partition) error {
 	due := map[partitionID]*partition{}
 	offsets := map[string]map[int32]kgo.EpochOffset{}
-	marks := map[*partition]mark{}
+	marks := map[*partition]pendingCommit{}
 	names := map[string]string{} // by topic ID, because newer responses have no names
 	for _, p := range ps {
-		if m, pending := p.window.pendingCommit(); pending {
+		drained := p.drained() // read first, so that it cannot apply to an earlier offset
+		if m, pending := p.window.pendingCommit(); pending || drained {
 			if offsets[p.topic] == nil {
 				offsets[p.topic] = map[int32]kgo.EpochOffset{}
 			}
 			due[p.partitionID] = p
-			marks[p] = m
+			marks[p] = pendingCommit{m, drained}
 			offsets[p.topic][p.number] = m.offset
 			names[p.start.topicID] = p.topic
 		}
@@ -58,7 +65,7 @@ func commitOffsets(ctx context.Context, client *kgo.Client, keeper *checkpoint.K
 			for _, result := range t.Partitions {
 				err = cmp.Or(err, kerr.ErrorForCode(result.ErrorCode))
 				if p := due[partitionID{topic, result.Partition}]; p != nil && result.ErrorCode == 0 {
-					p.window.markCommitted(marks[p])
+					p.window.markCommitted(marks[p].mark)
 				}
 			}
 		}
@@ -71,6 +78,7 @@ type commitMetadata struct {
 	topicID    string // empty before Kafka 2.8
 	partitions int    // count when the group first read the topic; 0 if unknown
 	mark       string // with consumer.Config.Rewind; see package checkpoint
+	drained    bool   // with a mark; see checkpoint.Assignment.Drained
 }
 
 const metadataPrefix = "ackafter"
@@ -84,6 +92,9 @@ func (m commitMetadata) encode() (text string) {
 	}
 	if m.mark != "" {
 		text += " checkpoint=" + m.mark
+	}
+	if m.drained {
+		text += " drained"
 	}
 	if text == "" {
 		return ""
@@ -107,6 +118,8 @@ func parseCommitMetadata(text string) (m commitMetadata) {
 			}
 		case "checkpoint":
 			m.mark = value
+		case "drained":
+			m.drained = true
 		}
 	}
 	return m

@@ -22,7 +22,7 @@ func TestCommitMetadataVectors(t *testing.T) {
 	t.Parallel()
 	for _, v := range committest.MetadataVectors() {
 		m := parseCommitMetadata(v.Text)
-		require.Equal(t, commitMetadata{topicID: v.TopicID, partitions: v.Partitions, mark: v.Mark}, m, v.Text)
+		require.Equal(t, commitMetadata{topicID: v.TopicID, partitions: v.Partitions, mark: v.Mark, drained: v.Drained}, m, v.Text)
 		require.Equal(t, v.Canonical, m.encode() == v.Text, v.Text)
 	}
 }

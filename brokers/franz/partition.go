@@ -38,7 +38,8 @@ type partition struct {
 	buffer        *buffer
 	window        *window
 	endAtStart    atomic.Int64 // the first high watermark; later records are never redeliveries
-	stop          func()       // waits for running handlers; may be called repeatedly
+	stopped       atomic.Bool
+	stop          func() // waits for running handlers; may be called repeatedly
 }
 
 func startPartition(s *session, id partitionID, at start, stream *push.Stream) *partition {
@@ -68,8 +69,20 @@ func startPartition(s *session, id partitionID, at start, stream *push.Stream) *
 		stream.Close()
 		feeding.Wait()
 		p.buffer.close()
+		p.stopped.Store(true)
 	}
 	return p
+}
+
+// drained reports whether the partition has checkpoints, and has stopped at the end of the log.
+func (p *partition) drained() bool {
+	if p.start.checkpoints == nil || !p.stopped.Load() {
+		return false
+	}
+	if p.endAtStart.Load() == 0 { // franz-go reports the end only with records
+		return p.start.drainedBefore
+	}
+	return p.window.atEnd()
 }
 
 func stopAll(ps []*partition) {

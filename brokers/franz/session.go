@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/ackafter/ackafter/brokers/push"
-	"github.com/ackafter/ackafter/internal/checkpoint"
 )
 
 // session is the lifetime of one franz-go client. Its poll loop only distributes records and never
@@ -138,9 +137,6 @@ func (s *session) onAssigned(_ context.Context, _ *kgo.Client, added map[string]
 func (s *session) open(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 	<-s.ready
 	starts, err := s.starts.resolve(ctx, s.client, offsets)
-	if errors.Is(err, checkpoint.ErrExpired) {
-		s.end(err)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -21,8 +21,9 @@ type start struct {
 	commit bool  // offset must be committed at once, to mark it or because it is the current end
 	err    error // the committed offset is unusable
 
-	checkpoints *checkpoint.Tracker // nil without consumer.Config.Rewind
-	unplaced    bool                // checkpoints waits for the offset of the first record
+	checkpoints   *checkpoint.Tracker // nil without consumer.Config.Rewind
+	unplaced      bool                // checkpoints waits for the offset of the first record
+	drainedBefore bool                // offset was committed as drained
 }
 
 // storedCommit is an offset that the group has committed.

@@ -88,6 +88,13 @@ func (w *window) setEnd(end int64) {
 	w.end = end
 }
 
+// atEnd reports whether every record up to the end is settled.
+func (w *window) atEnd() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.settled.count > 0 && w.settled.offset.Offset >= w.end
+}
+
 func (w *window) lag() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -2,8 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/segmentio/kafka-go"
@@ -24,16 +22,15 @@ func (p *partitionReader) openCheckpoints(ctx context.Context, committed offset)
 		Partition:   checkpoint.Partition{Group: p.client.config.Group, Topic: p.topic, TopicID: p.idText, Number: p.partition},
 		Committed:   committed.at,
 		Mark:        committed.mark,
+		Drained:     committed.drained,
 		FirstOffset: p.firstOffset,
+		EndOffset:   func(ctx context.Context) (int64, error) { return p.listOffset(ctx, kafka.LastOffset) },
 	}
 	if committed.staleTopicID != "" {
 		a.Committed = -1
 	}
 	var err error
 	p.checkpoints, err = p.keeper.Start(ctx, a)
-	if errors.Is(err, checkpoint.ErrExpired) {
-		return &fatalError{fmt.Errorf("kafka: %w: %w", ErrOffsetOutOfRange, err)}
-	}
 	return err
 }
 
@@ -51,13 +48,16 @@ func (p *partitionReader) beginAtCheckpoint(o offset) int64 {
 
 // firstOffset implements checkpoint.Assignment.FirstOffset.
 func (p *partitionReader) firstOffset(ctx context.Context, t time.Time) (int64, error) {
+	if t.IsZero() {
+		return p.listOffset(ctx, kafka.FirstOffset)
+	}
+	return p.listOffset(ctx, t.UnixMilli())
+}
+
+func (p *partitionReader) listOffset(ctx context.Context, which int64) (int64, error) {
 	leader, err := p.client.leader(ctx, p.topic, p.partition, wire.Fresh)
 	if err != nil {
 		return -1, err
-	}
-	which := kafka.FirstOffset
-	if !t.IsZero() {
-		which = t.UnixMilli()
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.client.config.RequestTimeout)
 	defer cancel()

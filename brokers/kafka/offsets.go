@@ -14,6 +14,7 @@ type offset struct {
 	metadata     commitMetadata // of the current topic
 	staleTopicID string         // set if the offset was committed for another topic with this name
 	mark         string         // of the committed offset; see package checkpoint
+	drained      bool           // of the committed offset; see commitMetadata
 	added        bool           // the partition was added after the group began to read the topic
 }
 
@@ -24,6 +25,7 @@ type commitMetadata struct {
 	id         wire.TopicID // zero if the brokers have no topic IDs
 	partitions int          // count when the group first read the topic; 0 if unknown
 	mark       string       // with consumer.Config.Rewind; see package checkpoint
+	drained    bool         // with a mark; see checkpoint.Assignment.Drained
 }
 
 const metadataPrefix = "ackafter"
@@ -40,17 +42,21 @@ func (m commitMetadata) String() string {
 	if m.mark != "" {
 		b.WriteString(" checkpoint=" + m.mark)
 	}
+	if m.drained {
+		b.WriteString(" drained")
+	}
 	if b.Len() == 0 {
 		return ""
 	}
 	return metadataPrefix + b.String()
 }
 
-// parseCommitMetadata parses the output of String. It returns zero values for any other text.
-func parseCommitMetadata(metadata string) (id string, partitions int, mark string) {
+// parseCommitMetadata parses the output of String. It returns the topic ID as text, and leaves m.id
+// zero. It returns zero values for any other text.
+func parseCommitMetadata(metadata string) (id string, m commitMetadata) {
 	words := strings.Fields(metadata)
 	if len(words) == 0 || words[0] != metadataPrefix {
-		return "", 0, ""
+		return "", m
 	}
 	for _, word := range words[1:] {
 		switch key, value, _ := strings.Cut(word, "="); key {
@@ -58,13 +64,15 @@ func parseCommitMetadata(metadata string) (id string, partitions int, mark strin
 			id = value
 		case "partitions":
 			if n, err := strconv.Atoi(value); err == nil && n > 0 {
-				partitions = n
+				m.partitions = n
 			}
 		case "checkpoint":
-			mark = value
+			m.mark = value
+		case "drained":
+			m.drained = true
 		}
 	}
-	return id, partitions, mark
+	return id, m
 }
 
 // epochs maps offsets to leader epochs. The epoch is committed with an offset, so that the

@@ -12,11 +12,11 @@ import (
 func TestCommitMetadataVectors(t *testing.T) {
 	t.Parallel()
 	for _, v := range committest.MetadataVectors() {
-		id, partitions, mark := parseCommitMetadata(v.Text)
+		id, m := parseCommitMetadata(v.Text)
 		require.Equal(t, v.TopicID, id, v.Text)
-		require.Equal(t, v.Partitions, partitions, v.Text)
-		require.Equal(t, v.Mark, mark, v.Text)
-		m := commitMetadata{partitions: partitions, mark: mark}
+		require.Equal(t, v.Partitions, m.partitions, v.Text)
+		require.Equal(t, v.Mark, m.mark, v.Text)
+		require.Equal(t, v.Drained, m.drained, v.Text)
 		if id != "" {
 			m.id = wire.TopicID{15: 1}
 		}

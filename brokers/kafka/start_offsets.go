@@ -100,8 +100,8 @@ func resolveOffsets(t wire.Topic, all map[int]storedOffset) map[int]offset {
 	initial := 0
 	offsets := make(map[int]offset, len(all))
 	for partition, s := range all {
-		id, n, mark := parseCommitMetadata(s.metadata)
-		o := offset{at: s.at, epoch: -1, mark: mark}
+		id, m := parseCommitMetadata(s.metadata)
+		o := offset{at: s.at, epoch: -1, mark: m.mark, drained: m.drained}
 		if id != "" {
 			o.epoch = s.epoch // other clients may commit zero for an unknown epoch
 		}
@@ -109,7 +109,7 @@ func resolveOffsets(t wire.Topic, all map[int]storedOffset) map[int]offset {
 			o.staleTopicID = id
 		} else if s.at >= 0 {
 			begun = true
-			if n > 0 && (initial == 0 || n < initial) {
+			if n := m.partitions; n > 0 && (initial == 0 || n < initial) {
 				initial = n
 			}
 		}

@@ -77,13 +77,13 @@ func FuzzCommitMetadata(f *testing.F) {
 	f.Add("ackafter topic-id=AQIDBAUGBwgJCgsMDQ4PEA partitions=3", []byte("0123456789abcdef"), 3)
 	f.Add("ackafter partitions=-1 topic-id", []byte{}, 0)
 	f.Fuzz(func(t *testing.T, metadata string, id []byte, partitions int) {
-		if _, n, _ := parseCommitMetadata(metadata); n < 0 {
-			t.Errorf("%q says that there are %d partitions", metadata, n)
+		if _, got := parseCommitMetadata(metadata); got.partitions < 0 {
+			t.Errorf("%q says that there are %d partitions", metadata, got.partitions)
 		}
 		m := commitMetadata{partitions: max(partitions, 0)}
 		copy(m.id[:], id)
-		if gotID, n, _ := parseCommitMetadata(m.String()); gotID != m.id.String() || n != m.partitions {
-			t.Errorf("%q is read as %q, %d", m, gotID, n)
+		if gotID, got := parseCommitMetadata(m.String()); gotID != m.id.String() || got.partitions != m.partitions {
+			t.Errorf("%q is read as %q, %d", m, gotID, got.partitions)
 		}
 	})
 }

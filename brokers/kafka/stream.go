@@ -308,7 +308,8 @@ func (s *stream) pendingCommit() (offset, bool) {
 	at := s.watermark.position()
 	s.epochs = s.epochs.from(at - 1)
 	o := offset{at: at, epoch: s.epochs.of(at - 1), metadata: commitMetadata{id: s.id, partitions: s.partitions}}
-	return o, s.begun && !s.recreated && (at > s.committed || s.commitUnknown)
+	o.metadata.drained = s.closed && s.checkpoints != nil && s.readable >= 0 && at >= s.readable
+	return o, s.begun && !s.recreated && (at > s.committed || s.commitUnknown || o.metadata.drained)
 }
 
 // markCommitted records a successful commit, which frees space in the window.

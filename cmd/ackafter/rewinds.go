@@ -8,26 +8,70 @@ import (
 	"github.com/ackafter/ackafter/internal/plaintext"
 )
 
+// rewindCommand is a command that decides about the rewinds of a subscriber.
+type rewindCommand struct {
+	decision operator.RewindDecision
+	forGaps  *operator.RewindDecision // nil if the command has no flag --gaps
+	risk     string
+	jsonName string
+	result   string // has one verb, for the number of partitions
+}
+
 func confirmRewinds(ctx context.Context, c *invocation) error {
+	return rewindCommand{
+		decision: operator.ConfirmRewind,
+		forGaps:  &operator.ConfirmGap,
+		risk:     "a message that is read again takes effect unless the database has its deduplication record, and repeats its external calls",
+		jsonName: "confirmed",
+		result:   "Confirmed rewinds: %d. Running workers begin within a few seconds.",
+	}.run(ctx, c)
+}
+
+func skipRewinds(ctx context.Context, c *invocation) error {
+	return rewindCommand{
+		decision: operator.SkipRewind,
+		forGaps:  &operator.SkipGap,
+		risk:     "if the database lacks the effects of the skipped messages, they stay lost",
+		jsonName: "skipped",
+		result:   "Skipped rewinds: %d. Workers continue at the committed offsets.",
+	}.run(ctx, c)
+}
+
+func releaseTimers(ctx context.Context, c *invocation) error {
+	return rewindCommand{
+		decision: operator.ReleaseTimers,
+		risk:     "a scheduled event may be published although a message that is still to be read cancels it",
+		jsonName: "released",
+		result:   "Released partitions: %d. Scheduled events and delayed retries no longer wait for them.",
+	}.run(ctx, c)
+}
+
+func (r rewindCommand) run(ctx context.Context, c *invocation) error {
 	c.actorFlag()
 	subscriber := c.flags.String("subscriber", "", "subscriber `name`, as printed by rewinds list")
 	var topic string
-	c.topicFlag(&topic, "confirm only the partitions of this `topic`")
-	yes := c.flags.Bool("yes", false, "confirm that external calls may be repeated")
+	c.topicFlag(&topic, "only the partitions of this `topic`")
+	var gaps bool
+	if r.forGaps != nil {
+		c.flags.BoolVar(&gaps, "gaps", false, "decide about gaps instead of waiting rewinds")
+	}
+	yes := c.flags.Bool("yes", false, "accept that "+r.risk)
 	if err := c.open(ctx, "subscriber"); err != nil {
 		return err
 	}
 	if !*yes {
-		return usagef("a rewind repeats the external calls of the lost messages, and a provider that no longer has their keys performs them again. Add --yes to confirm")
+		return usagef("%s. Add --yes to confirm", r.risk)
 	}
-	n, err := operator.ConfirmRewinds(ctx, c.pool, c.schema, *subscriber, topic, plaintext.Short(c.actor, 200))
+	decision := r.decision
+	if gaps {
+		decision = *r.forGaps
+	}
+	n, err := decision.Apply(ctx, c.pool, c.schema, *subscriber, topic, plaintext.Short(c.actor, 200))
 	if err != nil {
 		return err
 	}
 	if n == 0 {
-		return fmt.Errorf("no rewind of the subscriber %q is waiting: see `ackafter rewinds list`", *subscriber)
+		return fmt.Errorf("no rewind of the subscriber %q is waiting for this decision: see `ackafter rewinds list`; a gap needs --gaps", *subscriber)
 	}
-	return c.print(map[string]int64{"confirmed": n}, func(t *printer) {
-		t.linef("Confirmed rewinds: %d. Running workers begin within a few seconds.", n)
-	})
+	return c.print(map[string]int64{r.jsonName: n}, func(t *printer) { t.linef(r.result, n) })
 }

@@ -24,7 +24,15 @@
 // Rule 3 holds only for our own commits, so each carries a mark in its metadata. An offset without
 // a mark comes from an operator, another client or a worker without the option. It is trusted, and
 // begins a new series of checkpoints. The mark records where its series began, which is all that is
-// known if the database is older than the series.
+// known if the database is older than the series. If a series begins beyond the checkpoint, the
+// offsets in between are a gap, which is reported until an operator has decided about it.
+//
+// # Replays
+//
+// The outside world was not restored with the database, so it matters which messages may have run
+// before. Each record keeps the end of that range, and package replay passes it on to handlers.
+// Timers must not act on the restored state while the messages that changed it are still to come;
+// [Holds] decides how long they wait.
 //
 // # Compatibility
 //

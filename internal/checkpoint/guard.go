@@ -78,14 +78,14 @@ func (g *Guard) runOn(ctx context.Context, server string, source func(context.Co
 	return k.changed.Load(), err
 }
 
-// retry calls step until it succeeds, fails permanently or ctx is canceled. Meanwhile, Blocked
+// retry calls step until it succeeds or ctx is canceled. Meanwhile, Blocked
 // reports its error.
 func (g *Guard) retry(ctx context.Context, p Partition, step func() error) error {
 	defer g.unblock(p)
 	for ctx.Err() == nil {
 		err := step()
-		if err == nil || errors.Is(err, ErrExpired) {
-			return err
+		if err == nil {
+			return nil
 		}
 		if ctx.Err() == nil {
 			g.block(ctx, p, err)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
+	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
@@ -21,8 +23,9 @@ type Keeper struct {
 	attached atomic.Bool
 	changed  atomic.Bool // the database has changed, so nothing more may be saved
 
-	mu       sync.Mutex // also guards the fields of each Tracker
-	trackers map[*Tracker]struct{}
+	mu         sync.Mutex // also guards the fields of each Tracker
+	trackers   map[*Tracker]struct{}
+	replayEnds replay.Ends
 }
 
 // Attached reports whether a source has called [Attach].
@@ -36,36 +39,76 @@ func (k *Keeper) ServerFor(store Store) string {
 	return k.server
 }
 
-// Save stores offsets as checkpoints, in at most one statement. Every message below them must be
+// Save stores offsets as checkpoints, usually in one statement. Every message below them must be
 // settled. It returns the mark to commit with each offset. After an error, none may be committed.
+// Calls for one Tracker must not overlap.
 func (k *Keeper) Save(ctx context.Context, offsets map[*Tracker]int64) (map[*Tracker]string, error) {
 	marks := make(map[*Tracker]string, len(offsets))
-	err := k.useStore(ctx, func(ctx context.Context) error {
-		var trackers []*Tracker
-		var updates []Update
-		for t, offset := range offsets {
-			m, update, needed := t.prepare(offset)
-			marks[t] = m.String()
-			if needed {
-				trackers = append(trackers, t)
-				updates = append(updates, update)
-			}
+	updates := map[*Tracker]Update{}
+	for t, offset := range offsets {
+		m, update, needed := t.prepare(offset)
+		marks[t] = m.String()
+		if needed {
+			updates[t] = update
 		}
-		if len(updates) == 0 {
-			return nil
-		}
-		if err := k.guard.Store.Advance(ctx, k.server, updates); err != nil {
-			return err
-		}
-		for i, t := range trackers {
-			t.applied(updates[i])
-		}
-		return nil
-	})
-	if err != nil {
+	}
+	if len(updates) == 0 {
+		return marks, nil
+	}
+	if err := k.useStore(ctx, func(ctx context.Context) error { return k.advance(ctx, updates) }); err != nil {
 		return nil, fmt.Errorf("store the checkpoints (consumer.Config.Rewind): %w", err)
 	}
 	return marks, nil
+}
+
+// advance applies updates. Call it within useStore.
+func (k *Keeper) advance(ctx context.Context, updates map[*Tracker]Update) error {
+	for t := range updates {
+		if err := k.reportGap(ctx, t); err != nil {
+			return err
+		}
+	}
+	if err := k.guard.Store.Advance(ctx, k.server, slices.Collect(maps.Values(updates))); err != nil {
+		return err
+	}
+	for t, update := range updates {
+		t.applied(update)
+	}
+	return nil
+}
+
+// reportGap reports the offsets that t is about to skip, if any. Only an operator knows whether they
+// were skipped on purpose, handled by another client, or lost in a restore.
+func (k *Keeper) reportGap(ctx context.Context, t *Tracker) error {
+	first, end := t.gap()
+	if first >= end {
+		return nil
+	}
+	note := describe(t.partition, first, end) + " were skipped, because the group's offset was set without a checkpoint"
+	if err := k.guard.Store.AddGap(ctx, t.partition, first, end, note); err != nil {
+		return err
+	}
+	k.guard.Logger.WarnContext(ctx, "the group's offset is beyond the checkpoint, so the database may lack the effects of the messages in between",
+		"ackafter.stream", t.partition.String(), "error", note+": run `"+ConfirmCommand+" --gaps` to read them, or `ackafter rewinds skip --gaps` to accept that")
+	return nil
+}
+
+// add registers a tracker that has started.
+func (k *Keeper) add(t *Tracker) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.trackers[t] = struct{}{}
+	ends := replay.Ends{} // a copy, because handlers read the previous one
+	maps.Copy(ends, k.replayEnds)
+	ends[t.partition.String()] = t.stored.RewindFrom
+	k.replayEnds = ends
+}
+
+// ReplayEnds returns which messages of the started partitions may have run before a restore.
+func (k *Keeper) ReplayEnds() replay.Ends {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.replayEnds
 }
 
 // useStore calls use while no other goroutine uses the store. ErrChanged stops the source.
@@ -136,72 +179,4 @@ func (k *Keeper) storedCheckpoints() map[Partition]Record {
 		}
 	}
 	return all
-}
-
-// Tracker follows one partition from [Keeper.Start] until Close. It is safe for concurrent use.
-// Restart and Close do nothing on a nil Tracker.
-type Tracker struct {
-	keeper    *Keeper
-	partition Partition
-	start     int64
-
-	unread bool   // the group has never read the partition
-	series series // zero until the first Restart or Save, unless Start continued one
-	stored Record // the series and offset that the database is known to have
-	last   int64  // the offset of the latest Save or Restart
-}
-
-// Offset returns where reading begins: the committed offset, or a lower one after a rewind. It is
-// negative if the group has no offset; the source then chooses one and passes it to Restart.
-func (t *Tracker) Offset() int64 { return t.start }
-
-// Restart begins a new series, because the source itself has decided to read from offset.
-func (t *Tracker) Restart(offset int64) {
-	if t == nil {
-		return
-	}
-	t.keeper.mu.Lock()
-	defer t.keeper.mu.Unlock()
-	t.beginSeries(offset)
-}
-
-// Close is called after the last Save, when the partition is no longer assigned.
-func (t *Tracker) Close() {
-	if t == nil {
-		return
-	}
-	t.keeper.mu.Lock()
-	defer t.keeper.mu.Unlock()
-	delete(t.keeper.trackers, t)
-}
-
-func (t *Tracker) beginSeries(offset int64) {
-	id := max(time.Now().UnixMicro(), t.stored.Series+1, t.series.id+1)
-	t.series = series{id: id, first: offset, initial: t.unread && t.stored.Series == 0}
-	t.last = offset
-}
-
-func (t *Tracker) seriesIsStored() bool { return t.series.id != 0 && t.series.id == t.stored.Series }
-
-// prepare returns the mark for offset, and the update that makes offset a checkpoint if it is needed.
-func (t *Tracker) prepare(offset int64) (m mark, u Update, needed bool) {
-	t.keeper.mu.Lock()
-	defer t.keeper.mu.Unlock()
-	if t.series.id == 0 || offset < t.last { // a client may go back by itself after a broker has lost messages
-		t.beginSeries(offset)
-	}
-	t.last = offset
-	m = mark{offset: offset, series: t.series, owner: ownerOf(t.keeper.guard.Subscriber, t.partition)}
-	u = Update{Partition: t.partition, Replaces: t.stored.Series, Series: t.series.id, Offset: offset}
-	if !t.seriesIsStored() {
-		return m, u, true
-	}
-	u.Previous = t.stored.Offset
-	return m, u, offset > t.stored.Offset
-}
-
-func (t *Tracker) applied(u Update) {
-	t.keeper.mu.Lock()
-	defer t.keeper.mu.Unlock()
-	t.stored = Record{Series: u.Series, Offset: u.Offset}
 }

@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strconv"
 	"time"
 )
@@ -27,13 +28,20 @@ type Store interface {
 	Check(ctx context.Context) error
 	// Load returns the server, which must be writable, and the records that exist for partitions.
 	Load(ctx context.Context, partitions []Partition) (server string, records map[Partition]Record, err error)
-	// Create adds a record without a series, unless p has a record. It fails while the store is being restored.
-	Create(ctx context.Context, p Partition) error
-	// Advance applies updates and clears their rewinds. It returns ErrChanged if a record does not
-	// meet the conditions of its update; the others may be applied.
+	// Open adds a record without a series, unless p has a record, and returns Record.Moved. It fails
+	// while the store is being restored. If the store cannot keep comparisons and gaps, Open logs that once.
+	Open(ctx context.Context, p Partition, log *slog.Logger) (moved bool, err error)
+	// SetCompared records that the checkpoint of p has been compared with Kafka on server.
+	SetCompared(ctx context.Context, server string, p Partition) error
+	// AddGap records that the group was moved past the offsets from first to before end, and adds note
+	// to the history. Repeating it has no effect.
+	AddGap(ctx context.Context, p Partition, first, end int64, note string) error
+	// Advance applies updates. It clears their states, except for Started below RewindFrom. It returns
+	// ErrChanged if a record does not meet the conditions of its update; the others may be applied.
 	Advance(ctx context.Context, server string, updates []Update) error
-	// SetRewind records r, and adds it to the history if its state is Started. It returns
-	// ErrChanged unless the record still has the series, offset and state of previous.
+	// SetRewind records r. If its state is Started, it adds r to the history, and raises RewindFrom to
+	// the checkpoint in the records without a state, which were restored too. It returns ErrChanged
+	// unless the record still has the series, offset and state of previous.
 	SetRewind(ctx context.Context, server string, previous Record, r Rewind) error
 }
 
@@ -46,8 +54,15 @@ type Record struct {
 	Offset int64         // the checkpoint
 	Age    time.Duration // since the checkpoint was written; very long if there is none
 
-	State      State // of the rewind to Offset, or empty if there is none
-	RewindFrom int64 // the committed offset that the rewind replaces
+	State State  // of the rewind, or empty if there is none
+	Note  string // of the rewind
+	// RewindFrom is the committed offset while the rewind waits. From then on, and after the rewind has
+	// ended, it is the first offset that cannot have run before the restore. It is negative if there was none.
+	RewindFrom int64
+
+	// Moved reports that the record was last compared in a database from which this one was copied, by a
+	// restore or by asynchronous replication. A restart does not count.
+	Moved bool
 }
 
 // Update advances the checkpoint of a partition. The record must belong to the series Replaces or
@@ -66,11 +81,11 @@ const (
 	Waiting State = "waiting"
 	// Confirmed means that an operator has confirmed the rewind.
 	Confirmed State = "confirmed"
-	// Started means that a worker has begun to read the range again.
+	// Started means that a worker is reading the range again, and has not reached its end.
 	Started State = "started"
 )
 
-// Rewind is a return from the committed offset From to the checkpoint To.
+// Rewind is a return to the checkpoint To. From becomes Record.RewindFrom.
 type Rewind struct {
 	Partition Partition
 	Series    int64

@@ -8,41 +8,93 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
 )
 
-// Rewinds reports the partitions whose rewind has not yet processed a message.
+// replaysFeature adds the columns for gaps and comparisons to the table checkpoints.
+const replaysFeature migrations.Feature = "replays"
+
+const (
+	rewindsSQL = `select subscriber_id as subscriber, group_id as "group", topic, partition,
+	next_offset as checkpoint, rewind_from as committed, saved_at as saved, rewind_state as state, rewind_note as note
+from %s.checkpoints where rewind_state <> ''`
+	gapsSQL = `select subscriber_id, group_id, topic, partition, gap_start, gap_end, saved_at, 'gap',
+	concat('offsets ', gap_start, ' to ', gap_end - 1, ' were skipped, because the offset of the group was set without a checkpoint')
+from %s.checkpoints where gap_start is not null`
+)
+
+// Rewinds reports the partitions that are read again or wait to be, and the gaps.
 func Rewinds(ctx context.Context, pool *pgxpool.Pool, schema string) (Report, error) {
+	catalog, err := pgtx.ReadCatalog(ctx, pool, schema, "checkpoints")
+	if err != nil {
+		return Report{}, err
+	}
+	sql := rewindsSQL
+	if catalog.Allows(checkpointtable.ReadGrants) {
+		sql += " union all " + gapsSQL
+	}
 	return Report{
 		Title: "Rewinds", None: "No rewind is pending. `ackafter history` lists the earlier ones.",
-		Advice: "The database has lost the effects of these messages. Processing them again repeats their external calls. " +
-			"To proceed with those that are waiting, run `ackafter rewinds confirm`. " +
-			"To continue elsewhere, stop the workers and set the group's offsets with kafka-consumer-groups --reset-offsets.",
-	}.read(ctx, pool, schema, migrations.Checkpoints, `select subscriber_id as subscriber, group_id as "group", topic, partition,
-	next_offset as checkpoint, rewind_from as committed, saved_at as saved, rewind_state as state, rewind_note as note
-from %s.checkpoints where rewind_state <> '' order by subscriber_id, group_id, topic, partition`)
+		Advice: "The database may lack the effects of the messages from the checkpoint to the committed offset. " +
+			"For those that are waiting, `ackafter rewinds confirm` reads them again, and `ackafter rewinds skip` continues after them. " +
+			"For a gap, add --gaps to either command. One that has started needs no action.",
+	}.read(ctx, pool, schema, migrations.Checkpoints, sql+" order by 1, 2, 3, 4")
 }
 
-// ConfirmRewinds confirms the waiting rewinds of subscriber, records each in the history under actor,
-// and returns their number. An empty topic means all topics.
-func ConfirmRewinds(ctx context.Context, pool *pgxpool.Pool, schema, subscriber, topic, actor string) (confirmed int64, err error) {
-	if err := migrations.CheckFeature(ctx, pool, schema, migrations.Checkpoints); err != nil {
+// A RewindDecision is an operator's change to rows of the table checkpoints.
+type RewindDecision struct {
+	feature migrations.Feature
+	action  string // in the history
+	// These are SQL, and refer to the row as it was before. The name of the table is $1.
+	where, set, note string
+}
+
+const (
+	waitingNoteSQL = `concat('rewind of ', topic, '/', partition, ' in group "', group_id, '" from offset ', rewind_from, ' to ', next_offset)`
+	gapNoteSQL     = `concat('gap of ', topic, '/', partition, ' in group "', group_id, '" from offset ', gap_start, ' to ', gap_end - 1)`
+)
+
+// The decisions. They must not be modified.
+var (
+	// ConfirmRewind lets a waiting rewind start.
+	ConfirmRewind = RewindDecision{migrations.Checkpoints, "confirm", `rewind_state = 'waiting'`, `rewind_state = 'confirmed'`, waitingNoteSQL}
+	// SkipRewind makes the committed offset the checkpoint, which workers of every release understand.
+	SkipRewind = RewindDecision{migrations.Checkpoints, "skip", `rewind_state = 'waiting'`, `rewind_state = '', next_offset = rewind_from`, waitingNoteSQL}
+	// ConfirmGap moves the checkpoint back to the gap. A running worker notices that as it does a restore.
+	ConfirmGap = RewindDecision{replaysFeature, "confirm", `gap_start is not null and rewind_state <> 'waiting'`,
+		`rewind_state = 'confirmed', next_offset = least(next_offset, gap_start), gap_start = null, gap_end = null`, gapNoteSQL}
+	// SkipGap accepts a gap.
+	SkipGap = RewindDecision{replaysFeature, "skip", `gap_start is not null`, `gap_start = null, gap_end = null`, gapNoteSQL}
+	// ReleaseTimers ends the wait of timers for partitions that no worker compares or reads.
+	ReleaseTimers = RewindDecision{replaysFeature, "release",
+		`(rewind_state in ('confirmed', 'started') or rewind_state = '' and ` + checkpointtable.StaleSQL + `)`,
+		`rewind_state = '', server = null`, `concat('timers no longer wait for ', topic, '/', partition, ' in group "', group_id, '"')`}
+)
+
+// Apply applies d to the partitions of subscriber that it concerns, records each in the history under
+// actor, and returns their number. An empty topic means all topics.
+func (d RewindDecision) Apply(ctx context.Context, pool *pgxpool.Pool, schema, subscriber, topic, actor string) (decided int64, err error) {
+	if err := migrations.CheckFeature(ctx, pool, schema, d.feature); err != nil {
 		return 0, err
 	}
-	sql := fmt.Sprintf(`with confirmed as (
-	update %[1]s.checkpoints set rewind_state = 'confirmed'
-	where subscriber_id = $1::text and $2::text in ('', topic) and rewind_state = 'waiting'
-	returning group_id, topic, partition, next_offset, rewind_from
+	sql := fmt.Sprintf(`with chosen as (
+	select subscriber_id, group_id, topic, topic_id, partition, %[4]s as note from %[1]s.checkpoints c
+	where $1::text is not null and subscriber_id = $2::text and $3::text in ('', topic) and %[2]s
+	for update
+), changed as (
+	update %[1]s.checkpoints c set %[3]s from chosen
+	where (c.subscriber_id, c.group_id, c.topic, c.topic_id, c.partition) =
+		(chosen.subscriber_id, chosen.group_id, chosen.topic, chosen.topic_id, chosen.partition)
 )
 insert into %[1]s.operator_actions (actor, action, subscriber_id, message_id, note)
-select coalesce(nullif($3::text, ''), current_user::text), 'confirm', $1::text, '',
-	concat('rewind of ', topic, '/', partition, ' in group "', group_id, '" from offset ', rewind_from, ' to ', next_offset)
-from confirmed`, pgx.Identifier{schema}.Sanitize())
+select coalesce(nullif($4::text, ''), current_user::text), $5::text, $2::text, '', note from chosen`,
+		pgx.Identifier{schema}.Sanitize(), d.where, d.set, d.note)
 	err = pgtx.WithConn(ctx, pool, func(conn *pgxpool.Conn) error {
-		tag, err := conn.Exec(ctx, sql, subscriber, topic, actor)
-		confirmed = tag.RowsAffected()
+		tag, err := conn.Exec(ctx, sql, checkpointtable.Name(schema), subscriber, topic, actor, d.action)
+		decided = tag.RowsAffected()
 		return cmp.Or(err, pgtx.CheckCommit(ctx, conn))
 	})
-	return confirmed, pgtx.WithRemedy(err, schema, pgtx.Union(pgtx.ConfirmRewindGrants, pgtx.HistoryGrants))
+	return decided, pgtx.WithRemedy(err, schema, pgtx.Union(pgtx.DecideRewindGrants, pgtx.HistoryGrants))
 }

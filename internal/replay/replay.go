@@ -5,8 +5,14 @@ package replay
 
 import (
 	"context"
+	"strconv"
+	"strings"
 	"time"
 )
+
+// Header marks an event that the handler of a replayed message has written. An earlier copy may have
+// been published with the same ID and another body. The name is stored data.
+const Header = "ackafter-replay"
 
 // Message describes a message that may have run before a restore.
 type Message struct {
@@ -15,15 +21,47 @@ type Message struct {
 	Time time.Time
 }
 
-type key struct{}
+// Key is the context key of a Message.
+type Key struct{}
 
 // With returns a context for the handler of m.
 func With(ctx context.Context, m Message) context.Context {
-	return context.WithValue(ctx, key{}, m)
+	return context.WithValue(ctx, Key{}, m)
 }
 
 // From reports whether ctx belongs to the handler of a message that may have run before a restore.
 func From(ctx context.Context) (Message, bool) {
-	m, ok := ctx.Value(key{}).(Message)
+	m, ok := ctx.Value(Key{}).(Message)
 	return m, ok
+}
+
+// Ends has, for each partition that has been replayed, the first offset that cannot have run before
+// the restore. Its keys look like "orders/3". It has no lower bound, because a message that was set
+// aside before the backup may have been retried after it.
+type Ends map[string]int64
+
+// Covers reports whether the message at a position, such as "orders/3@1842", may have run before.
+func (e Ends) Covers(position string) bool {
+	partition, text, _ := strings.Cut(position, "@")
+	end, replayed := e[partition]
+	if !replayed {
+		return false
+	}
+	offset, err := strconv.ParseInt(text, 10, 64)
+	return err == nil && offset < end
+}
+
+type endsKey struct{}
+
+// WithEnds returns a context for handling messages whose partitions have the ends that current returns.
+func WithEnds(ctx context.Context, current func() Ends) context.Context {
+	return context.WithValue(ctx, endsKey{}, current)
+}
+
+// EndsFrom returns the ends that apply to the messages of ctx, or nil. The caller must not modify them.
+func EndsFrom(ctx context.Context) Ends {
+	if current, ok := ctx.Value(endsKey{}).(func() Ends); ok {
+		return current()
+	}
+	return nil
 }

@@ -4,12 +4,13 @@ package attribute
 import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/origin"
+	"github.com/ackafter/ackafter/internal/replay"
 )
 
 // Optional returns the headers that this library adds as context, the least useful first. The time
 // is last, because consumer.Config.Horizon reads it.
 func Optional() []string {
-	return []string{"baggage", "tracestate", "traceparent", origin.Header, consumer.HeaderTime}
+	return []string{"baggage", "tracestate", "traceparent", origin.Header, replay.Header, consumer.HeaderTime}
 }
 
 // Fit deletes optional attributes until fits reports true, or none is left.

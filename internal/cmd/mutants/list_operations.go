@@ -2,7 +2,11 @@ package main
 
 var operationsMutants = []mutant{
 	{"rewind: a checkpoint that the log no longer has is not reported", "internal/checkpoint/start.go",
-		"if err != nil || first <= to || to == a.Committed {", "if first >= 0 || err != nil {", "./brokers/kafka", "TestRewind$/CheckpointIsDeleted"},
+		"if retained > to && !strings", "if retained < 0 && !strings", "./brokers/kafka", "TestRewind$/CheckpointIsDeleted"},
+	{"rewind: a database without checkpoints reads the topic again unasked", "internal/checkpoint/start.go",
+		"return s.first, noCheckpointNote", "return s.first, \"\"", "./brokers/kafka", "TestRewind$/TablesAreMissing"},
+	{"rewind: a gap is not reported", "internal/checkpoint/keeper.go",
+		"if first >= end {", "if first >= 0 {", "./brokers/kafka", "TestRewind$/GapIsReadOnRequest"},
 	{"rewind: a mark that an offset reset has kept is trusted", "internal/checkpoint/start.go",
 		"if !ok || m.offset != a.Committed {", "if !ok {", "./brokers/kafka", "TestRewind$/OperatorReset"},
 	{"rewind: a renamed subscriber reads the topic again", "internal/checkpoint/start.go",

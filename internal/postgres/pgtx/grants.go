@@ -62,8 +62,8 @@ var (
 	CleanTimelineGrants = Grants{"timeline": "select, delete"}
 	HistoryGrants       = Grants{"operator_actions": "insert"}
 
-	ViewRewindsGrants   = Grants{"checkpoints": "select"}
-	ConfirmRewindGrants = Grants{"checkpoints": "select, update (rewind_state)"}
+	ViewRewindsGrants  = Grants{"checkpoints": "select"}
+	DecideRewindGrants = Grants{"checkpoints": "select, update"}
 
 	ViewerGrants = Grants{
 		"failed_messages":    "select",
@@ -184,7 +184,7 @@ func maintenanceComponents() []Component {
 			Includes: []string{"viewer"},
 			Required: []Grants{OperatorGrants},
 			Optional: map[string]Grants{
-				"confirming rewinds":               ConfirmRewindGrants,
+				"deciding about rewinds":           DecideRewindGrants,
 				"pausing and retiring subscribers": PauseGrants,
 			},
 		},

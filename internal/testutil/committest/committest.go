@@ -7,6 +7,7 @@ type MetadataVector struct {
 	TopicID    string
 	Partitions int
 	Mark       string
+	Drained    bool
 	// Canonical means that a source writes exactly Text for these values.
 	Canonical bool
 }
@@ -22,6 +23,7 @@ func MetadataVectors() []MetadataVector {
 		{Text: "ackafter topic-id=" + id + " partitions=3", TopicID: id, Partitions: 3, Canonical: true},
 		{Text: "ackafter topic-id=" + id + " partitions=3 checkpoint=" + mark, TopicID: id, Partitions: 3, Mark: mark, Canonical: true},
 		{Text: "ackafter checkpoint=" + mark, Mark: mark, Canonical: true},
+		{Text: "ackafter checkpoint=" + mark + " drained", Mark: mark, Drained: true, Canonical: true},
 		{Text: " ackafter  future=1 partitions=3 flag", Partitions: 3},
 		{Text: "ackafter partitions=-1 topic-id checkpoint"},
 		{Text: "ackafter partitions=three"},

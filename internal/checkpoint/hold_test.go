@@ -1,0 +1,58 @@
+package checkpoint
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestHolds(t *testing.T) {
+	t.Parallel()
+	restarted := Row{Stale: true}
+	moved := Row{Stale: true, Record: Record{Moved: true}}
+	abandoned := Row{Stale: true, Record: Record{Moved: true, Age: abandonedAfter}}
+	started := Row{ComparedFor: time.Hour, Record: Record{State: Started}}
+	waiting := Row{Record: Record{State: Waiting}}
+	for name, c := range map[string]struct {
+		rows   []Row
+		waited time.Duration
+		want   []Hold
+	}{
+		"no Kafka":                                 {},
+		"compared on this server":                  {rows: []Row{{ComparedFor: time.Second}}},
+		"a gap":                                    {rows: []Row{{ComparedFor: time.Second, HasGap: true}}},
+		"a restart":                                {rows: []Row{restarted}, want: []Hold{{}}},
+		"a restart, and Kafka is unavailable":      {rows: []Row{restarted}, waited: comparisonWait},
+		"a restore, and Kafka is unavailable":      {rows: []Row{moved}, waited: time.Hour, want: []Hold{{Restored: true}}},
+		"a restore, and one partition is compared": {rows: []Row{moved, {ComparedFor: time.Second}}, waited: time.Hour, want: []Hold{{}}},
+		"a restore, and a topic is no longer read": {rows: []Row{moved, {ComparedFor: comparisonWait}}},
+		"a restore, and the subscriber is gone":    {rows: []Row{abandoned}},
+		"a long replay":                            {rows: []Row{started}, waited: time.Hour, want: []Hold{{State: Started, Restored: true}}},
+		"one partition of a replay waits":          {rows: []Row{waiting, started}, want: []Hold{{State: Waiting, Restored: true}}},
+		"a restore, and another subscriber is compared": {
+			rows: []Row{moved, {Subscriber: "other", ComparedFor: time.Hour}}, waited: time.Hour, want: []Hold{{Restored: true}},
+		},
+	} {
+		require.Equal(t, c.want, Holds(c.rows, c.waited), name)
+	}
+}
+
+func TestEndsApplyToTheCurrentTopicOfASubscriber(t *testing.T) {
+	t.Parallel()
+	row := func(subscriber, topic string, end int64, age time.Duration) Row {
+		return Row{Subscriber: subscriber, Partition: Partition{Topic: topic, Number: 3}, Record: Record{RewindFrom: end, Age: age}}
+	}
+	ends := EndsOf([]Row{
+		row("billing", "orders", 20, time.Second),
+		row("shipping", "orders", 50, 0),
+		row("billing", "recreated", -1, time.Second),
+		row("billing", "recreated", 20, time.Hour),
+	}, "billing")
+	for position, want := range map[string]bool{
+		"orders/3@0": true, "orders/3@19": true,
+		"orders/3@20": false, "orders/2@0": false, "recreated/3@0": false, "orders/3": false, "queue orders #17": false,
+	} {
+		require.Equal(t, want, ends.Covers(position), position)
+	}
+}

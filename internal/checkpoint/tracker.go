@@ -1,0 +1,82 @@
+package checkpoint
+
+import "time"
+
+// Tracker follows one partition from [Keeper.Start] until Close. It is safe for concurrent use.
+// Restart and Close do nothing on a nil Tracker.
+type Tracker struct {
+	keeper    *Keeper
+	partition Partition
+	start     int64
+
+	unread bool   // the group has never read the partition
+	series series // zero until the first Restart or Save, unless Start continued one
+	stored Record // the series and offset that the database is known to have
+	last   int64  // the offset of the latest Save or Restart
+}
+
+// Offset returns where reading begins: the committed offset, or a lower one after a rewind. It is
+// negative if the group has no offset; the source then chooses one and passes it to Restart.
+func (t *Tracker) Offset() int64 { return t.start }
+
+// Restart begins a new series, because the source itself has decided to read from offset.
+func (t *Tracker) Restart(offset int64) {
+	if t == nil {
+		return
+	}
+	t.keeper.mu.Lock()
+	defer t.keeper.mu.Unlock()
+	t.beginSeries(offset)
+}
+
+// Close is called after the last Save, when the partition is no longer assigned.
+func (t *Tracker) Close() {
+	if t == nil {
+		return
+	}
+	t.keeper.mu.Lock()
+	defer t.keeper.mu.Unlock()
+	delete(t.keeper.trackers, t)
+}
+
+func (t *Tracker) beginSeries(offset int64) {
+	id := max(time.Now().UnixMicro(), t.stored.Series+1, t.series.id+1)
+	t.series = series{id: id, first: offset, initial: t.unread && t.stored.Series == 0}
+	t.last = offset
+}
+
+func (t *Tracker) seriesIsStored() bool { return t.series.id != 0 && t.series.id == t.stored.Series }
+
+// prepare returns the mark for offset, and the update that makes offset a checkpoint if it is needed.
+func (t *Tracker) prepare(offset int64) (m mark, u Update, needed bool) {
+	t.keeper.mu.Lock()
+	defer t.keeper.mu.Unlock()
+	if t.series.id == 0 || offset < t.last { // a client may go back by itself after a broker has lost messages
+		t.beginSeries(offset)
+	}
+	t.last = offset
+	m = mark{offset: offset, series: t.series, owner: ownerOf(t.keeper.guard.Subscriber, t.partition)}
+	u = Update{Partition: t.partition, Replaces: t.stored.Series, Series: t.series.id, Offset: offset}
+	if !t.seriesIsStored() {
+		return m, u, true
+	}
+	u.Previous = t.stored.Offset
+	endsReplay := t.stored.State == Started && offset >= t.stored.RewindFrom
+	return m, u, offset > t.stored.Offset || endsReplay
+}
+
+// gap returns the offsets between the checkpoint and a series that is about to replace it.
+func (t *Tracker) gap() (first, end int64) {
+	t.keeper.mu.Lock()
+	defer t.keeper.mu.Unlock()
+	if t.stored.Series == 0 || t.seriesIsStored() {
+		return 0, 0
+	}
+	return t.stored.Offset, t.series.first
+}
+
+func (t *Tracker) applied(u Update) {
+	t.keeper.mu.Lock()
+	defer t.keeper.mu.Unlock()
+	t.stored = Record{Series: u.Series, Offset: u.Offset}
+}

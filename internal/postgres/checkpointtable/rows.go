@@ -1,0 +1,54 @@
+// Package checkpointtable stores the checkpoints of consumer.Config.Rewind in the table checkpoints.
+// Package checkpoint has the policy.
+package checkpointtable
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/internal/checkpoint"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+)
+
+// ServerSQL identifies the server in the sense of checkpoint.Store, given the name of the table as $1.
+// A promoted standby or a restored cluster has another start time. A database or table that was
+// restored within a running server has another file.
+const ServerSQL = `pg_catalog.concat((extract(epoch from pg_catalog.pg_postmaster_start_time()) * 1000000)::int8, ' ',
+	pg_catalog.pg_relation_filepath(pg_catalog.to_regclass($1::text)))`
+
+// StaleSQL computes checkpoint.Row.Stale for the row c, given the name of the table as $1.
+const StaleSQL = `coalesce(c.server <> (select ` + ServerSQL + `), false)`
+
+// movedSQL computes checkpoint.Record.Moved for the row c, given the name of the table as $1. A server
+// that was already running when another one wrote the row was its standby. The functions that report
+// the WAL timeline would be more direct, but some managed services reject them.
+const movedSQL = `coalesce(` + StaleSQL + ` and (
+	pg_catalog.split_part(c.server, ' ', 2) <> (select pg_catalog.pg_relation_filepath(pg_catalog.to_regclass($1::text)))
+	or not c.synchronous and greatest(c.saved_at, c.compared_at) > pg_catalog.pg_postmaster_start_time()), false)`
+
+// ReadGrants is what [Read] needs.
+var ReadGrants = pgtx.Grants{"checkpoints": "select, select (server)"}
+
+// Name returns the quoted name of the table.
+func Name(schema string) string { return pgx.Identifier{schema, "checkpoints"}.Sanitize() }
+
+// Read returns all rows, and for how long the server has been running.
+func Read(ctx context.Context, db pgtx.Querier, schema string) (all []checkpoint.Row, uptime time.Duration, err error) {
+	rows, err := db.Query(ctx, `select subscriber_id, topic, partition, next_offset, rewind_state, coalesce(rewind_from, -1),
+	gap_start is not null, `+StaleSQL+`, `+movedSQL+`,
+	pg_catalog.clock_timestamp() - coalesce(greatest(saved_at, compared_at), pg_catalog.now()),
+	case when server is null or `+StaleSQL+` then '0' else pg_catalog.clock_timestamp() - compared_at end,
+	pg_catalog.clock_timestamp() - pg_catalog.pg_postmaster_start_time()
+from `+Name(schema)+` c`, pgx.QueryExecModeExec, Name(schema))
+	if err != nil {
+		return nil, 0, err
+	}
+	all, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (r checkpoint.Row, err error) {
+		err = row.Scan(&r.Subscriber, &r.Partition.Topic, &r.Partition.Number, &r.Offset, &r.State, &r.RewindFrom,
+			&r.HasGap, &r.Stale, &r.Moved, &r.Age, &r.ComparedFor, &uptime)
+		return r, err
+	})
+	return all, uptime, err
+}

@@ -1,0 +1,220 @@
+package checkpointtable
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/checkpoint"
+	"github.com/ackafter/ackafter/internal/postgres/optional"
+	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+)
+
+// Table is the table of one schema, for workers. It is safe for concurrent use.
+type Table struct {
+	pool    *pgxpool.Pool
+	schema  string
+	replays *optional.Switch
+}
+
+// New returns the table of a schema. It does not connect.
+func New(pool *pgxpool.Pool, schema string) *Table {
+	const behavior = "holding timers after a restore, and keeping skipped offsets for an operator"
+	return &Table{pool: pool, schema: schema, replays: optional.NewSwitch(schema, behavior, pgtx.Grants{"checkpoints": "update (server)"})}
+}
+
+func (t *Table) history() string { return pgx.Identifier{t.schema, "operator_actions"}.Sanitize() }
+
+// Store has the methods of checkpoint.Store, except for Check. Its values are comparable.
+type Store struct {
+	*Table
+	Subscriber string
+}
+
+// All statements that take partitions begin with the parameters (table, subscriber, groups, topics,
+// topic IDs, numbers), which samePartitionSQL compares as the relation given.
+const (
+	partitionArraysSQL = `$3::text[], $4::text[], $5::text[], $6::int4[]`
+	samePartitionSQL   = `(c.subscriber_id, c.group_id, c.topic, c.topic_id, c.partition) =
+	($2::text, given.group_id, given.topic, given.topic_id, given.partition)`
+)
+
+func (s Store) arguments(partitions []checkpoint.Partition, more ...any) []any {
+	var groups, topics, ids []string
+	var numbers []int32
+	for _, p := range partitions {
+		groups = append(groups, p.Group)
+		topics = append(topics, p.Topic)
+		ids = append(ids, p.TopicID)
+		numbers = append(numbers, int32(p.Number))
+	}
+	return append([]any{Name(s.schema), s.Subscriber, groups, topics, ids, numbers}, more...)
+}
+
+// Load implements checkpoint.Store.
+func (s Store) Load(ctx context.Context, partitions []checkpoint.Partition) (string, map[checkpoint.Partition]checkpoint.Record, error) {
+	// The outer join returns the server even without a record.
+	sql := `select ` + ServerSQL + `, coalesce(given.n, 0), coalesce(series, 0), coalesce(next_offset, 0),
+	extract(epoch from pg_catalog.now() - coalesce(saved_at, 'epoch'))::float8,
+	coalesce(rewind_state, ''), coalesce(rewind_note, ''), coalesce(rewind_from, -1)
+from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality given (group_id, topic, topic_id, partition, n)
+	join ` + Name(s.schema) + ` c on ` + samePartitionSQL + `) on true`
+	var server string
+	records := map[checkpoint.Partition]checkpoint.Record{}
+	err := s.query(ctx, sql, s.arguments(partitions), func(rows pgx.Rows) error {
+		var n int
+		var seconds float64
+		var r checkpoint.Record
+		_, err := pgx.ForEachRow(rows, []any{&server, &n, &r.Series, &r.Offset, &seconds, &r.State, &r.Note, &r.RewindFrom}, func() error {
+			r.Age = time.Duration(seconds * float64(time.Second))
+			if n > 0 {
+				records[partitions[n-1]] = r
+			}
+			return nil
+		})
+		return err
+	})
+	return server, records, err
+}
+
+// Open implements checkpoint.Store.
+func (s Store) Open(ctx context.Context, p checkpoint.Partition, log *slog.Logger) (moved bool, err error) {
+	sql := `insert into ` + Name(s.schema) + ` (subscriber_id, group_id, topic, topic_id, partition)
+values ($1::text, $2::text, $3::text, $4::text, $5::int4) on conflict (subscriber_id, group_id, topic, topic_id, partition) do nothing`
+	err = s.query(ctx, sql, []any{s.Subscriber, p.Group, p.Topic, p.TopicID, p.Number}, ignoreRows)
+	if pgerr.Is(err, pgerr.InvalidColumnReference) { // pg_restore adds keys after all rows
+		return false, fmt.Errorf("the table checkpoints has no primary key: wait for the restore to finish, or repeat one that has failed: %w", err)
+	}
+	if err != nil {
+		return false, err
+	}
+	if _, err := s.replays.On(ctx, s.pool, log); err != nil {
+		return false, err
+	}
+	sql = `select ` + movedSQL + `
+from ` + Name(s.schema) + ` c, unnest(` + partitionArraysSQL + `) given (group_id, topic, topic_id, partition)
+where ` + samePartitionSQL
+	err = s.queryOptional(ctx, sql, s.arguments([]checkpoint.Partition{p}), func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, []any{&moved}, func() error { return nil })
+		return err
+	})
+	return moved, err
+}
+
+// SetCompared implements checkpoint.Store. It writes only if the server has changed.
+func (s Store) SetCompared(ctx context.Context, server string, p checkpoint.Partition) error {
+	sql := `update ` + Name(s.schema) + ` c
+set server = $7::text, compared_at = pg_catalog.now(), synchronous = pg_catalog.current_setting('synchronous_standby_names') <> ''
+from unnest(` + partitionArraysSQL + `) given (group_id, topic, topic_id, partition)
+where ` + samePartitionSQL + `
+	and c.server is distinct from $7::text and ` + ServerSQL + ` = $7::text`
+	return s.queryOptional(ctx, sql, s.arguments([]checkpoint.Partition{p}, server), ignoreRows)
+}
+
+// AddGap implements checkpoint.Store. The gaps of a partition merge into one.
+func (s Store) AddGap(ctx context.Context, p checkpoint.Partition, first, end int64, note string) error {
+	sql := `with changed as (
+	update ` + Name(s.schema) + ` c
+	set gap_start = least(c.gap_start, $7::int8), gap_end = greatest(c.gap_end, $8::int8)
+	from unnest(` + partitionArraysSQL + `) given (group_id, topic, topic_id, partition)
+	where ` + samePartitionSQL + ` and $1::text is not null
+		and c.gap_end is distinct from $8::int8
+	returning true
+)
+insert into ` + s.history() + ` (actor, action, subscriber_id, message_id, note)
+select 'worker', 'gap', $2::text, '', $9::text from changed`
+	return s.queryOptional(ctx, sql, s.arguments([]checkpoint.Partition{p}, first, end, note), ignoreRows)
+}
+
+// Advance implements checkpoint.Store.
+func (s Store) Advance(ctx context.Context, server string, updates []checkpoint.Update) error {
+	var partitions []checkpoint.Partition
+	var replaces, series, previous, offsets []int64
+	for _, u := range updates {
+		partitions = append(partitions, u.Partition)
+		replaces = append(replaces, u.Replaces)
+		series = append(series, u.Series)
+		previous = append(previous, u.Previous)
+		offsets = append(offsets, u.Offset)
+	}
+	sql := `update ` + Name(s.schema) + ` c
+set next_offset = case when c.series = given.series then greatest(c.next_offset, given.next_offset) else given.next_offset end,
+	series = given.series, saved_at = pg_catalog.now(),
+	rewind_state = case when c.rewind_state = 'started' and given.next_offset < c.rewind_from then 'started' else '' end
+from unnest(` + partitionArraysSQL + `, $8::int8[], $9::int8[], $10::int8[], $11::int8[])
+	given (group_id, topic, topic_id, partition, replaces, series, previous, next_offset)
+where ` + samePartitionSQL + `
+	and c.series in (given.replaces, given.series) and c.next_offset >= given.previous
+	and ` + ServerSQL + ` = $7::text
+returning true`
+	return s.query(ctx, sql, s.arguments(partitions, server, replaces, series, previous, offsets), expectRows(len(updates)))
+}
+
+// SetRewind implements checkpoint.Store. It skips the other records that are locked, because several
+// workers rewind at once and would deadlock.
+func (s Store) SetRewind(ctx context.Context, server string, previous checkpoint.Record, r checkpoint.Rewind) error {
+	sql := `with changed as (
+	update ` + Name(s.schema) + ` c
+	set series = $11::int8, next_offset = $12::int8, rewind_state = $13::text, rewind_from = $14::int8, rewind_note = $15::text
+	from unnest(` + partitionArraysSQL + `) given (group_id, topic, topic_id, partition)
+	where ` + samePartitionSQL + `
+		and (c.series, c.next_offset, c.rewind_state) = ($8::int8, $9::int8, $10::text) and ` + ServerSQL + ` = $7::text
+	returning c.rewind_state
+), recorded as (
+	insert into ` + s.history() + ` (actor, action, subscriber_id, message_id, note)
+	select 'worker', 'rewind', $2::text, '', $15::text from changed where rewind_state = 'started'
+), restored_too as (
+	update ` + Name(s.schema) + ` set rewind_from = next_offset
+	where ctid = any (array(
+		select c.ctid from ` + Name(s.schema) + ` c, unnest(` + partitionArraysSQL + `) given (group_id, topic, topic_id, partition)
+		where exists (select from changed where rewind_state = 'started') and not ` + samePartitionSQL + `
+			and c.rewind_state = '' and c.next_offset > coalesce(c.rewind_from, 0)
+		for update of c skip locked))
+)
+select true from changed`
+	args := s.arguments([]checkpoint.Partition{r.Partition}, server,
+		previous.Series, previous.Offset, string(previous.State), r.Series, r.To, string(r.State), r.From, r.Note)
+	return s.query(ctx, sql, args, expectRows(1))
+}
+
+func ignoreRows(pgx.Rows) error { return nil }
+
+// expectRows returns a reader that reports checkpoint.ErrChanged unless the result has n rows.
+func expectRows(n int) func(pgx.Rows) error {
+	return func(rows pgx.Rows) error {
+		tag, err := pgx.ForEachRow(rows, []any{nil}, func() error { return nil })
+		if err == nil && tag.RowsAffected() != int64(n) {
+			return checkpoint.ErrChanged
+		}
+		return err
+	}
+}
+
+// queryOptional is like query, but does nothing on a schema without the columns for replays.
+func (s Store) queryOptional(ctx context.Context, sql string, args []any, read func(pgx.Rows) error) error {
+	on, err := s.replays.On(ctx, s.pool, nil)
+	if err != nil || !on {
+		return err
+	}
+	err = s.query(ctx, sql, args, read)
+	s.replays.Observe(err)
+	return err
+}
+
+// query runs sql in its own transaction and in one round trip. READ WRITE makes it fail on a standby,
+// whose checkpoints may lag.
+func (s Store) query(ctx context.Context, sql string, args []any, read func(pgx.Rows) error) error {
+	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {
+		var b pgx.Batch
+		b.Queue("begin isolation level read committed read write")
+		b.Queue(sql, args...).Query(read)
+		b.Queue("commit")
+		return conn.SendBatch(ctx, &b).Close()
+	})
+	return pgtx.WithRemedy(err, s.schema, pgtx.RewindGrants)
+}
