@@ -15,6 +15,7 @@ import (
 type task struct {
 	keyqueue.Node[*task]
 	m        *Message
+	arrival  arrival
 	sum      digest // backing array of m.Hash
 	maxBatch int    // size of the largest batch that may contain it; zero means any
 

@@ -228,8 +228,18 @@ type Config[Tx any] struct {
 	// reports Stalled and logs the cause. A stream is not stalled if it holds fewer than 10
 	// messages and each is in immediate retries or blocked behind one that is. Zero means the
 	// greater of 1 minute and twice HandlerTimeout. A negative value disables the check.
-	// It is also how long a backlog must grow before Health.FallingBehind reports it.
+	// It is also how long a backlog must last before Health.FallingBehind reports its growth, and
+	// `ackafter status` reports a message that has held up its stream for half of it.
 	StallAfter time.Duration
+
+	// HeartbeatInterval is how often the runner looks for an operator's pause, and thus the longest
+	// delay of one. The runner stores its state as often, but at most every 6 s, and `ackafter status`
+	// notices a crash 9 s after that is due. Zero or less than 2 s means 2 s.
+	HeartbeatInterval time.Duration
+
+	// MayBeIdle declares that it is normal for this subscriber to have no worker, as when it scales to
+	// zero or runs from cron. `ackafter status` then does not report a clean stop of the last one.
+	MayBeIdle bool
 
 	// OnSetAside, if not nil, is called after a message is set aside permanently and acknowledged.
 	// Use it for alerts, not for records: a crash or a lost connection can skip the call. It
@@ -337,6 +347,7 @@ func (c Config[Tx]) validate() error {
 	v.NotNegative("DrainTimeout", int64(c.DrainTimeout))
 	v.NotNegative("AbandonTimeout", int64(c.AbandonTimeout))
 	v.NotNegative("StartTimeout", int64(c.StartTimeout))
+	v.NotNegative("HeartbeatInterval", int64(c.HeartbeatInterval))
 	v.NotNegative("Attempts", int64(c.Attempts))
 	for i, d := range c.RetryLater {
 		v.NotNegative(fmt.Sprintf("RetryLater[%d]", i), int64(d))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 )
 
 // fetcher reads messages from a stream, identifies them and queues them for the workers.
@@ -31,6 +32,7 @@ func (f *fetcher) run(ctx context.Context, s *streamState) error {
 		}
 		tasks := make([]task, len(ms)) // one allocation for all tasks
 		ts := make([]*task, len(ms))
+		received := time.Now()
 		for i, m := range ms {
 			ts[i] = &tasks[i]
 			ts[i].m = m
@@ -40,6 +42,7 @@ func (f *fetcher) run(ctx context.Context, s *streamState) error {
 				s.queue.Add(ts[:i]...) // so that the shutdown releases them
 				return err
 			}
+			ts[i].arrival = arrival{id: m.ID, topic: m.Topic, sent: m.Time, received: received}
 		}
 		s.queue.Add(ts...)
 		if err != nil {

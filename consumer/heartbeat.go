@@ -9,14 +9,17 @@ import (
 	"github.com/ackafter/ackafter/internal/heartbeat"
 )
 
-// startHeartbeat applies the operator's pauses and begins to report the runner's state. store is nil
-// if the inbox has none.
-func (r *Runner[Tx]) startHeartbeat(ctx context.Context, store heartbeat.Store) *heartbeat.Heartbeat {
-	return heartbeat.Start(ctx, store, heartbeat.Config{
+// startHeartbeat begins to report the runner's state.
+func (r *Runner[Tx]) startHeartbeat(ctx context.Context) *heartbeat.Heartbeat {
+	return heartbeat.Start(ctx, heartbeat.Config{
 		Kind:        heartbeat.Runner,
 		Subscriber:  r.cfg.Subscriber,
 		Sample:      r.sample,
+		Observe:     r.monitor.backlog.observe,
 		Obey:        r.obey,
+		Interval:    r.cfg.HeartbeatInterval,
+		StuckAfter:  r.cfg.StallAfter / 2,
+		MayBeIdle:   r.cfg.MayBeIdle,
 		StopTimeout: min(2*time.Second, cmp.Or(r.cfg.StopWithin/8, 2*time.Second)),
 		Logger:      r.log.Logger,
 	})
@@ -50,8 +53,12 @@ func (r *Runner[Tx]) sample() heartbeat.Sample {
 		Failed:        outcomes.failed.Load(),
 		Unstored:      len(h.Unstored),
 		FallingBehind: h.FallingBehind,
-		Lag:           r.monitor.source.lag(),
+		Failing:       outcomes.failing.Load(),
 	}
+	if last := outcomes.lastError.Load(); last != nil && time.Since(last.at) < errorLifetime {
+		s.LastError = errorText(last.err)
+	}
+	r.monitor.sampleWaiting(&s)
 	for _, stream := range h.Streams {
 		s.Streams = append(s.Streams, stream.Name)
 		s.Retrying += stream.Retrying
@@ -66,26 +73,69 @@ func (r *Runner[Tx]) sample() heartbeat.Sample {
 	return s
 }
 
-// lag returns nil if neither the source nor one that it wraps knows its lag.
-func (v *sourceView) lag() *heartbeat.Lag {
-	lag := lagOf(v.source)
-	for _, announced := range v.announced() {
-		if inner, ok := announced.(Source); ok && lag == nil {
-			lag = lagOf(inner)
+// errorLifetime is how long heartbeats repeat an error.
+const errorLifetime = 5 * time.Minute
+
+// arrival is what heartbeats read of a task. Unlike its message, it does not change while the task is held.
+type arrival struct {
+	id, topic      string
+	sent, received time.Time
+}
+
+func (a arrival) head(stream string) heartbeat.Head {
+	head := heartbeat.Head{Stream: stream, MessageID: a.id, Sent: a.received, Received: a.received}
+	if sent := normalizeTimeUnit(a.sent); isSet(a.sent) && sent.Before(a.received) {
+		head.Sent = sent
+	}
+	return head
+}
+
+// sampleWaiting adds the messages that wait in memory and at the broker to s.
+func (m *monitor) sampleWaiting(s *heartbeat.Sample) {
+	pause := m.pauses.state.Load()
+	paused := func(topic string) bool { return pause.covers(&Message{Topic: topic}) }
+	var heldPaused int64
+	for _, stream := range m.streams.list() {
+		name := stream.source.Name()
+		before := s.Held
+		for t := range stream.queue.Held() {
+			if pause != nil && paused(t.arrival.topic) {
+				heldPaused++
+				continue
+			}
+			if s.Held == before {
+				s.Heads = append(s.Heads, t.arrival.head(name))
+			}
+			s.Held++
 		}
 	}
-	return lag
+	s.Lag = lagOf(m.source.source, paused)
+	for _, announced := range m.source.announced() {
+		if inner, ok := announced.(Source); ok && s.Lag == nil {
+			s.Lag = lagOf(inner, paused)
+		}
+	}
+	switch {
+	case s.Lag == nil:
+	case pause.coversAll():
+		s.Lag.Paused = s.Lag.Messages
+	case s.Lag.Shared: // the topics of the messages that are still in a queue are unknown
+		s.Lag.Paused = min(heldPaused, s.Lag.Own)
+	}
 }
 
 // lagOf returns nil if the source does not know its lag.
-func lagOf(source Source) *heartbeat.Lag {
+func lagOf(source Source, paused func(topic string) bool) *heartbeat.Lag {
 	if partitions, ok := optional[partitionLagReporter](source); ok {
 		var total *heartbeat.Lag // stays nil without partitions, as while joining a group
-		partitions.ReportLag(func(_ string, _ int, lag int64) {
+		partitions.ReportLag(func(topic string, _ int, lag int64) {
 			if total == nil {
 				total = new(heartbeat.Lag)
 			}
 			total.Messages += lag
+			if paused(topic) {
+				total.Paused += lag
+			}
 		})
 		return total
 	}
@@ -99,7 +149,18 @@ func lagOf(source Source) *heartbeat.Lag {
 
 // outcomeCounts counts settled messages for heartbeats. A message that only waits, behind another
 // or because it was postponed, is neither handled nor failed.
-type outcomeCounts struct{ handled, duplicates, failed atomic.Int64 }
+type outcomeCounts struct {
+	handled, duplicates, failed, failing atomic.Int64
+	lastError                            atomic.Pointer[attemptError]
+}
+
+// addFailedAttempt records an error. own reports that it counts against m, which is nil if it is unknown.
+func (c *outcomeCounts) addFailedAttempt(m *Message, err error, own bool) {
+	c.lastError.Store(&attemptError{err: err, at: time.Now()})
+	if own && m != nil && m.Attempt == 1 {
+		c.failing.Add(1)
+	}
+}
 
 func (c *outcomeCounts) add(verdict Verdict, reason Reason) {
 	switch {
@@ -118,12 +179,19 @@ func (c *outcomeCounts) addBatch(ms []*Message, verdicts []Verdict, setAside bat
 	for i, m := range ms {
 		switch verdicts[i] {
 		case SetAside:
-			c.add(SetAside, setAside.of(m).failure.Reason)
+			f := setAside.of(m)
+			c.add(SetAside, f.failure.Reason)
+			if f.err != nil && !f.failure.Reason.isWaiting() {
+				c.addFailedAttempt(m, f.err, false)
+			}
 		case Duplicate:
 			handled++
 			duplicates++
 		default:
 			handled++
+			if m.Attempt > 1 {
+				c.failing.Add(-1)
+			}
 		}
 	}
 	c.handled.Add(handled)

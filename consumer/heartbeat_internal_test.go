@@ -23,7 +23,8 @@ func (s partitionedSource) ReportLag(report func(topic string, partition int, la
 // A worker that waits to join its group has no partitions, however many messages are waiting.
 func TestLagIsUnknownWithoutPartitions(t *testing.T) {
 	t.Parallel()
-	require.Nil(t, lagOf(partitionedSource{}))
-	require.Equal(t, &heartbeat.Lag{}, lagOf(partitionedSource{lags: []int64{0}}))
-	require.Equal(t, &heartbeat.Lag{Messages: 5}, lagOf(partitionedSource{lags: []int64{2, 3}}))
+	none := func(string) bool { return false }
+	require.Nil(t, lagOf(partitionedSource{}, none))
+	require.Equal(t, &heartbeat.Lag{}, lagOf(partitionedSource{lags: []int64{0}}, none))
+	require.Equal(t, &heartbeat.Lag{Messages: 5}, lagOf(partitionedSource{lags: []int64{2, 3}}, none))
 }

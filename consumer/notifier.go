@@ -66,7 +66,11 @@ func (n *notifier) end(ctx context.Context, span *observerSpan, err error) {
 // failed reports res if it is a failed transaction.
 func (n *notifier) failed(ctx context.Context, res result) {
 	transient := res.kind == resultContention || res.kind == resultPossibleOutage || res.kind == resultOutage
-	if n.observer.Failed != nil && (transient || (res.kind == resultFailed && res.postpone == 0)) {
+	if !transient && (res.kind != resultFailed || res.postpone != 0) {
+		return
+	}
+	n.outcomes.addFailedAttempt(res.failedMessage, res.err, !transient)
+	if n.observer.Failed != nil {
 		n.observe(ctx, func() { n.observer.Failed(ctx, res.err) })
 	}
 }

@@ -32,7 +32,7 @@ const (
 	// Checkpoints adds the progress in each Kafka partition, for consumer.Config.Rewind.
 	Checkpoints Feature = "checkpoints"
 
-	// Workers adds the heartbeats of runners, dispatchers and cleaners, and the pauses of package workers.
+	// Workers adds the heartbeats of runners and dispatchers, and the pauses of package workers.
 	Workers Feature = "workers"
 
 	// inboxFeature has no file. A release that raises Version records its own name under it.

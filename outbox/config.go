@@ -70,6 +70,11 @@ type Config struct {
 	// waiting for it. Zero means 10 s.
 	AbandonTimeout time.Duration
 
+	// HeartbeatInterval and MayBeIdle are like those of consumer.Config. By default, the dispatcher looks
+	// for a pause every 2 s, and `ackafter status` reports a destination without a dispatcher.
+	HeartbeatInterval time.Duration
+	MayBeIdle         bool
+
 	// Logger receives starts, stops, outages and failed events. Nil means slog.Default().
 	Logger *slog.Logger
 
@@ -111,6 +116,7 @@ func (c Config) validate() error {
 	v.NotNegative("DatabaseTimeout", int64(c.DatabaseTimeout))
 	v.NotNegative("DrainTimeout", int64(c.DrainTimeout))
 	v.NotNegative("AbandonTimeout", int64(c.AbandonTimeout))
+	v.NotNegative("HeartbeatInterval", int64(c.HeartbeatInterval))
 	for i, delay := range c.RetryLater {
 		v.NotNegative(fmt.Sprintf("RetryLater[%d]", i), int64(delay))
 	}

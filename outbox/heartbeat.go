@@ -14,6 +14,7 @@ import (
 type operatorState struct {
 	pause             atomic.Pointer[heartbeat.Pause] // nil unless an operator has paused the destination
 	published, failed atomic.Int64
+	lastError         atomic.Pointer[string]
 }
 
 // paused reports whether the dispatcher must not begin a batch.
@@ -27,22 +28,28 @@ func (o *operatorState) count(entries []*entry) {
 			published++
 		} else if e.failure != nil && e.failure.reason != consumer.ReasonBehind {
 			failed++
+			text := e.failure.text
+			o.lastError.Store(&text)
 		}
 	}
 	o.published.Add(published)
 	o.failed.Add(failed)
 }
 
-// startHeartbeat applies the operator's pause and begins to report the dispatcher's state.
+// startHeartbeat begins to report the dispatcher's state.
 func (d *Dispatcher) startHeartbeat(ctx context.Context) *heartbeat.Heartbeat {
-	return heartbeat.Start(ctx, workertable.New(d.cfg.Pool, d.cfg.Schema), heartbeat.Config{
+	beat := heartbeat.Start(ctx, heartbeat.Config{
 		Kind:        heartbeat.Dispatcher,
 		Subscriber:  d.cfg.subscriber(),
 		Sample:      d.sample,
 		Obey:        d.obey,
+		Interval:    d.cfg.HeartbeatInterval,
+		MayBeIdle:   d.cfg.MayBeIdle,
 		StopTimeout: min(2*time.Second, d.cfg.AbandonTimeout/5),
 		Logger:      d.cfg.Logger,
 	})
+	beat.Use(workertable.New(d.cfg.Pool, d.cfg.Schema))
+	return beat
 }
 
 func (d *Dispatcher) obey(pauses []heartbeat.Pause) {
@@ -63,6 +70,9 @@ func (d *Dispatcher) sample() heartbeat.Sample {
 		StateSeconds: time.Since(h.Since).Seconds(),
 		Handled:      d.health.operator.published.Load(),
 		Failed:       d.health.operator.failed.Load(),
+	}
+	if text := d.health.operator.lastError.Load(); text != nil {
+		s.LastError = *text
 	}
 	if len(h.Overdue) > 0 {
 		s.Longest = &heartbeat.Call{

@@ -110,12 +110,8 @@ func (c *Cleaner) Run(ctx context.Context) error {
 		}
 		c.wait(ctx, err)
 	}
-	record, stop := c.startHeartbeat(ctx)
-	defer stop()
 	for ctx.Err() == nil {
-		err := c.cleanIfDue(ctx)
-		record(err)
-		c.wait(ctx, err)
+		c.wait(ctx, c.cleanIfDue(ctx))
 	}
 	return nil
 }

@@ -43,12 +43,10 @@ func (h *Handler) workers(w http.ResponseWriter, r *http.Request) error {
 	if only != "" && len(lists) == 0 {
 		return unknownSubscriber()
 	}
-	cleaners := s.Retention.Cleaners[:min(len(s.Retention.Cleaners), maxWorkerRows)]
 	return h.render(w, r, page{Template: "workers", Title: "Workers", Tab: "workers", Live: true, Data: struct {
-		Status   *status.Status
-		Lists    []workerList
-		Cleaners []status.Worker
-	}{s, lists, cleaners}})
+		Status *status.Status
+		Lists  []workerList
+	}{s, lists}})
 }
 
 func unknownSubscriber() error {

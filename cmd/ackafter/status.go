@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -55,9 +54,9 @@ func printFindings(t *printer, s *service.Status) {
 
 func printSubscribers(t *printer, s *service.Status) {
 	t.row()
-	titles := []any{"SUBSCRIBER", "STATE", "WORKERS", "RATE", "LAG", "FAILING", "RETRYING", "REQUIRE ACTION"}
+	titles := []any{"SUBSCRIBER", "STATE", "WORKERS", "RATE", "LAG", "DELAY", "FAILING", "RETRYING", "REQUIRE ACTION"}
 	table(t, s.Subscribers, "No subscriber has run yet.", titles, func(sub *service.Subscriber) []any {
-		return []any{sub.Name, sub.State(), sub.WorkersText(), sub.RateText(), sub.LagText(), sub.FailingText(),
+		return []any{sub.Name, sub.State(), sub.WorkersText(), sub.RateText(), sub.LagText(), sub.DelayText(), sub.FailingText(),
 			sub.SetAside.Retrying, sub.SetAside.RequireAction}
 	})
 	if len(s.Destinations) == 0 {
@@ -90,7 +89,7 @@ func printWorkers(t *printer, s *service.Status) {
 	}
 	t.row()
 	titles := []any{"WORKER OF", "PROCESS", "VERSION", "STATE", "SEEN", "RATE", "STREAMS", "LONGEST HANDLER", "REASON"}
-	table(t, slices.Concat(all, s.Retention.Cleaners), "No worker has sent a heartbeat.", titles, func(w service.Worker) []any {
+	table(t, all, "No worker has sent a heartbeat.", titles, func(w service.Worker) []any {
 		return []any{service.Label(w.Subscriber), w.Process(), operator.Cell(w.Version), w.Condition(), s.Age(w.SeenAt) + " ago",
 			service.Rate(w.Rate), w.StreamCount, operator.Cell(w.Busy()), plaintext.Short(w.Reason, 200)}
 	})

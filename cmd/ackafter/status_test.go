@@ -79,7 +79,7 @@ func TestHostsAndReasonsAreEscaped(t *testing.T) {
 	s.addWorker(text, "1 hour", heartbeat.Report{Sample: heartbeat.Sample{State: "paused", Reason: text, StateSeconds: 60, Longest: call}, Hung: call})
 	for _, out := range []string{
 		s.run(3, "pause billing --wait 1s", "--reason", text, "--actor", text, "--topic", text),
-		s.run(3, "status --workers"), s.run(3, "status --json"), s.run(3, "check"), s.run(0, "history"), s.run(1, "retire billing"),
+		s.run(3, "status --workers"), s.run(3, "status --json"), s.run(0, "check"), s.run(0, "history"), s.run(1, "retire billing"),
 	} {
 		require.Contains(t, out, `\u009b\u202e`)
 		require.False(t, strings.ContainsAny(out, "\x1b\u009b\u202e\r"), "%q", out)

@@ -1,10 +1,9 @@
-// Package heartbeat lets a runner, dispatcher or cleaner report its state to operators, and tells it
-// what they have paused. Package workertable is the Store for PostgreSQL, and package status reads
-// the reports.
+// Package heartbeat lets a runner or dispatcher report its state to operators, and tells it what they
+// have paused. Package workertable is the Store for PostgreSQL, and package status judges the reports.
 //
-// One goroutine per component takes a sample every Interval, and exchanges it for the current pauses.
-// Messages never wait for that goroutine. If an exchange fails, the pauses that are in effect stay
-// in effect.
+// One goroutine per component takes a sample every Interval. It reads the pauses every Config.Interval,
+// and stores a report when one is due or the state has changed. Messages never wait for that goroutine.
+// If an exchange fails, the pauses that are in effect stay in effect.
 package heartbeat
 
 import (
@@ -12,22 +11,27 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 const (
-	// Interval is the time between heartbeats, and thus the longest delay of a pause.
+	// Interval is the time between samples, and by default the longest delay of a pause.
 	Interval = 2 * time.Second
-	// Timeout is how long a worker may be silent before it is presumed dead.
-	Timeout = 15 * time.Second
+	// reportInterval is the time between reports. While vacuum is held back, each leaves a row version
+	// that cannot be removed, so slowReportInterval applies.
+	reportInterval     = 6 * time.Second
+	slowReportInterval = 30 * time.Second
+	// lateness is how long a report may be overdue before its worker is presumed dead.
+	lateness = 9 * time.Second
 
 	exchangeTimeout  = 5 * time.Second
 	activityInterval = 10 * time.Second
-	expiryInterval   = 10 * time.Minute
+	expiryInterval   = 5 * time.Minute
 	maxStreams       = 32
-	// startAttempts is how often Start tries to read the pauses before it lets the work begin.
+	// startAttempts is how often ReadPauses tries to read the pauses before it lets the work begin.
 	startAttempts = 3
 	// failuresBeforeLog keeps a brief outage, which the component logs itself, out of the log.
 	failuresBeforeLog = 5
@@ -43,9 +47,11 @@ type Store interface {
 type Beat struct {
 	Identity Identity
 	Report   Report
+	// SkipReport asks the Store not to store Report.
+	SkipReport bool
 	// Activity, unless it is zero, is added to the subscriber's charts.
 	Activity Activity
-	// Expire asks the Store to delete old rows.
+	// Expire asks the Store to delete old rows, and to set Reply.VacuumHeld.
 	Expire bool
 }
 
@@ -56,65 +62,84 @@ type Reply struct {
 	PausesRead bool
 	// ActivityStored reports that Beat.Activity need not be sent again.
 	ActivityStored bool
+	// VacuumHeld reports that old row versions have not been removable for several minutes.
+	VacuumHeld bool
 }
 
-// Config describes a component. Obey is nil if it cannot be paused; the other fields are required.
+// Config describes a component. Kind, Subscriber, Sample, Obey and Logger are required.
 type Config struct {
 	Kind       Kind
 	Subscriber string
 	// Sample returns the component's state without blocking.
 	Sample func() Sample
+	// Observe, if not nil, receives a report every Interval, even without a Store. It must not block.
+	Observe func(Report)
 	// Obey replaces the pauses that are in effect. It is called when they change, and must not block.
 	Obey func([]Pause)
+	// Interval is the time between exchanges. It is rounded up to a multiple of the constant Interval.
+	Interval time.Duration
+	// StuckAfter is how long a message may hold up its stream. If it is not positive, none is stuck.
+	StuckAfter time.Duration
+	// MayBeIdle declares that it is normal for the subscriber to have no worker.
+	MayBeIdle bool
 	// StopTimeout limits how long Stop waits for the last heartbeat.
 	StopTimeout time.Duration
 	Logger      *slog.Logger
 }
 
-// Heartbeat sends the heartbeats of one run of a component. A nil Heartbeat sends none.
+// Heartbeat sends the heartbeats of one run of a component.
 type Heartbeat struct {
-	cfg    Config
-	store  Store
-	cancel context.CancelFunc
-	stop   chan error // receives the result of the component's Run
-	done   chan struct{}
+	cfg      Config
+	identity Identity
+	store    atomic.Pointer[Store]
+	cancel   context.CancelFunc
+	stop     chan error // receives the result of the component's Run
+	done     chan struct{}
 
-	// These belong to Start, and then to the goroutine.
-	identity     Identity
+	mu           sync.Mutex // held during an exchange
 	history      history
+	latest       Report
+	stored       Report
 	pauses       []Pause
 	failures     int
+	vacuumHeld   bool
+	nextExchange time.Time
+	nextReport   time.Time
 	lastActivity time.Time
 	lastExpiry   time.Time
 }
 
-// Start applies the stored pauses, so that a pause survives a restart, and then sends heartbeats until
-// Stop is called, even if ctx is canceled. It returns nil if store is nil.
-func Start(ctx context.Context, store Store, cfg Config) *Heartbeat {
-	if store == nil {
-		return nil
-	}
+// Start takes samples until Stop is called, even if ctx is canceled. They are sent once there is a Store;
+// see [Heartbeat.Use]. Call it before the startup checks, so that operators see a start that waits or fails.
+func Start(ctx context.Context, cfg Config) *Heartbeat {
 	h := &Heartbeat{
-		cfg: cfg, store: store, stop: make(chan error, 1), done: make(chan struct{}),
-		identity: newIdentity(cfg.Kind, cfg.Subscriber), lastActivity: time.Now(),
-	}
-	for attempt := 1; attempt <= startAttempts; attempt++ {
-		reply := h.exchange(ctx, cfg.Sample())
-		if reply.PausesRead || !syncutil.Sleep(ctx, time.Duration(attempt)*50*time.Millisecond) {
-			break
-		}
+		cfg: cfg, identity: newIdentity(cfg.Kind, cfg.Subscriber), stop: make(chan error, 1), done: make(chan struct{}),
+		history: history{stuckAfter: cfg.StuckAfter}, lastActivity: time.Now(),
 	}
 	ctx, h.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	go h.run(ctx)
 	return h
 }
 
+// Use sets the Store.
+func (h *Heartbeat) Use(store Store) { h.store.Store(&store) }
+
+// ReadPauses applies the stored pauses. Call it before the first message, so that a pause survives a restart.
+func (h *Heartbeat) ReadPauses(ctx context.Context) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.sample()
+	for attempt := 1; attempt <= startAttempts; attempt++ {
+		reply := h.exchange(ctx, true)
+		if reply.PausesRead || !syncutil.Sleep(ctx, time.Duration(attempt)*50*time.Millisecond) {
+			break
+		}
+	}
+}
+
 // Stop records that the component has stopped, and with which error. It waits for at most
 // Config.StopTimeout. Call it once.
 func (h *Heartbeat) Stop(result error) {
-	if h == nil {
-		return
-	}
 	h.stop <- result
 	syncutil.ClosedWithin(h.done, h.cfg.StopTimeout)
 	h.cancel()
@@ -128,50 +153,108 @@ func (h *Heartbeat) run(ctx context.Context) {
 	for {
 		select {
 		case <-ticker.C:
-			before := h.pauses
-			h.exchange(ctx, h.cfg.Sample())
-			if !samePauses(before, h.pauses) {
-				h.exchange(ctx, h.cfg.Sample()) // the operator is waiting for the confirmation
-			}
+			h.tick(ctx)
 		case result := <-h.stop:
-			h.exchange(ctx, stoppedSample(h.cfg.Sample(), result))
+			h.sendLast(ctx, result)
 			return
 		}
 	}
 }
 
-func stoppedSample(last Sample, result error) Sample {
-	s := Sample{State: Stopped, Handled: last.Handled, Failed: last.Failed}
-	if result != nil {
-		s.Reason = result.Error()
+func (h *Heartbeat) tick(ctx context.Context) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.sample()
+	if h.cfg.Observe != nil {
+		h.cfg.Observe(h.latest)
 	}
-	return s
+	now := time.Now().Add(Interval / 4) // a tick may come slightly before its time
+	report := now.After(h.nextReport) || conditionOf(h.latest) != conditionOf(h.stored)
+	if !report && now.Before(h.nextExchange) {
+		return
+	}
+	before := h.pauses
+	h.exchange(ctx, report)
+	if !samePauses(before, h.pauses) { // the operator is waiting for the confirmation
+		h.sample()
+		h.exchange(ctx, true)
+	}
 }
 
-// exchange sends one heartbeat, and applies the pauses that it reads.
-func (h *Heartbeat) exchange(ctx context.Context, s Sample) Reply {
-	now := time.Now()
+// condition is the part of a report whose changes are stored at once.
+type condition struct {
+	state                              string
+	hung, stuck, paused, busyAndPaused bool
+}
+
+func conditionOf(r Report) condition {
+	return condition{r.State, r.Hung != nil, r.Stuck != nil, len(r.Obeys) > 0, r.Longest != nil && slices.Contains(r.Obeys, "")}
+}
+
+func (h *Heartbeat) sample() {
+	s := h.cfg.Sample()
 	s.Streams = s.Streams[:min(len(s.Streams), maxStreams)]
-	beat := Beat{Identity: h.identity, Report: h.history.add(now, s), Expire: now.Sub(h.lastExpiry) >= expiryInterval}
+	h.latest = h.history.add(time.Now(), s)
+	h.latest.MayBeIdle = h.cfg.MayBeIdle
 	for _, p := range h.pauses {
-		beat.Report.Obeys = append(beat.Report.Obeys, p.Topic)
+		h.latest.Obeys = append(h.latest.Obeys, p.Topic)
 	}
+}
+
+// sendLast keeps the evidence of a problem, which the next worker needs time to collect again.
+func (h *Heartbeat) sendLast(ctx context.Context, result error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	running := h.latest
+	h.sample()
+	last := h.latest
+	h.latest = Report{
+		Sample:        Sample{State: Stopped, Handled: last.Handled, Failed: last.Failed, LastError: last.LastError, Lag: running.Lag},
+		RecentHandled: last.RecentHandled, RecentFailed: last.RecentFailed, MayBeIdle: last.MayBeIdle,
+		DelaySeconds: running.DelaySeconds, Backlog: running.Backlog, Stuck: running.Stuck,
+	}
+	if result != nil {
+		h.latest.Reason = result.Error()
+	}
+	h.exchange(ctx, true)
+}
+
+// exchange applies the stored pauses, and stores the latest report if report is set.
+func (h *Heartbeat) exchange(ctx context.Context, report bool) Reply {
+	store := h.store.Load()
+	if store == nil {
+		return Reply{PausesRead: true}
+	}
+	now := time.Now()
+	stopped := h.latest.State == Stopped
+	next := max(h.cfg.Interval, reportInterval)
+	if h.vacuumHeld {
+		next = max(next, slowReportInterval)
+	}
+	beat := Beat{Identity: h.identity, Report: h.latest, SkipReport: !report, Expire: now.Sub(h.lastExpiry) >= expiryInterval}
+	beat.Report.NextSeconds = next.Seconds()
 	// All workers store their activity at about the same time, so that it counts for the right minute.
-	if s.State == Stopped || now.Truncate(activityInterval).After(h.lastActivity) {
+	if stopped || now.Truncate(activityInterval).After(h.lastActivity) {
 		beat.Activity = h.history.activity
 		h.lastActivity = now
 	}
 
 	timed, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	reply, err := h.store.Exchange(timed, beat)
+	reply, err := (*store).Exchange(timed, beat)
+	h.nextExchange = now.Add(h.cfg.Interval)
+	if err == nil && report {
+		h.stored = h.latest
+		h.nextReport = now.Add(next)
+	}
 	if reply.ActivityStored {
 		h.history.activity = Activity{}
 	}
 	if beat.Expire {
 		h.lastExpiry = now
+		h.vacuumHeld = reply.VacuumHeld
 	}
-	if reply.PausesRead && s.State != Stopped {
+	if reply.PausesRead && !stopped {
 		h.obey(ctx, reply.Pauses)
 	}
 	h.logResult(ctx, err)
@@ -179,7 +262,7 @@ func (h *Heartbeat) exchange(ctx context.Context, s Sample) Reply {
 }
 
 func (h *Heartbeat) obey(ctx context.Context, pauses []Pause) {
-	if h.cfg.Obey == nil || samePauses(h.pauses, pauses) {
+	if samePauses(h.pauses, pauses) {
 		return
 	}
 	h.cfg.Obey(pauses)
@@ -220,31 +303,14 @@ func (h *Heartbeat) logResult(ctx context.Context, err error) {
 // interface, that passes through every wrapper of the inbox.
 type offerKey struct{}
 
-// Request returns a context for the startup checks, and a function that returns the Store that was
-// offered in them, or nil.
-func Request(ctx context.Context) (context.Context, func() Store) {
-	o := new(offer)
-	return context.WithValue(ctx, offerKey{}, o), o.get
+// Request returns a context for the startup checks, in which [Offer] sets the Store of h.
+func (h *Heartbeat) Request(ctx context.Context) context.Context {
+	return context.WithValue(ctx, offerKey{}, h)
 }
 
-// Offer passes store to the caller of [Request]. It does nothing if there is none.
+// Offer passes store to the caller of [Heartbeat.Request]. It does nothing if there is none.
 func Offer(ctx context.Context, store Store) {
-	o, ok := ctx.Value(offerKey{}).(*offer)
-	if !ok {
-		return
+	if h, ok := ctx.Value(offerKey{}).(*Heartbeat); ok {
+		h.Use(store)
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.store = store
-}
-
-type offer struct {
-	mu    sync.Mutex
-	store Store
-}
-
-func (o *offer) get() Store {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.store
 }

@@ -6,51 +6,125 @@ import (
 )
 
 const (
-	rateWindow  = 10 * time.Second
-	trendWindow = 16 * time.Second
+	rateWindow = 10 * time.Second
 	// The failure ratio covers rateWindow, and reaches back up to maxHistory until it has
 	// minOutcomes. It therefore works at low traffic, and outlasts a burst of failures.
 	minOutcomes = 20
 	maxHistory  = 5 * time.Minute
+	// minBacklog is the lag that may be no messages at all, such as the markers of Kafka transactions.
+	minBacklog = 10
 )
 
-// history derives rates and trends from a worker's samples. It is not safe for concurrent use.
+// history derives a worker's reports from its samples. It is not safe for concurrent use.
 type history struct {
-	points   []point  // oldest first
-	activity Activity // not yet stored
-	hung     *Call    // of the latest report
+	stuckAfter time.Duration
+
+	points    []point  // oldest first
+	activity  Activity // not yet stored
+	hung      *Call    // of the latest report
+	heads     map[string]Head
+	succeeded time.Time
+	tracker   Tracker
 }
 
 type point struct {
-	at              time.Time
-	handled, failed int64
-	succeeded       int64 // handled, without duplicates, which say nothing about the handler
-	lag             *Lag
-	streams         int
+	at                       time.Time
+	handled, failed, failing int64
+	succeeded                int64 // handled, without duplicates, which say nothing about the handler
+	lag                      *Lag
+	streams                  int
 }
 
 // add records s, and returns its report.
 func (h *history) add(now time.Time, s Sample) Report {
-	latest := point{at: now, handled: s.Handled, failed: s.Failed, succeeded: s.Handled - s.Duplicates, lag: s.Lag, streams: s.StreamCount}
+	latest := point{at: now, handled: s.Handled, failed: s.Failed, failing: s.Failing, succeeded: s.Handled - s.Duplicates, lag: s.Lag, streams: s.StreamCount}
 	previous := latest
 	if len(h.points) > 0 {
 		previous = h.points[len(h.points)-1]
 	}
 	h.accumulate(previous, latest)
 	h.trackHung(s, latest.succeeded > previous.succeeded)
+	if latest.succeeded > previous.succeeded {
+		h.succeeded = now
+	}
 	h.points = slices.DeleteFunc(h.points, func(p point) bool { return now.Sub(p.at) > maxHistory })
 	h.points = append(h.points, latest)
 
-	r := Report{Sample: s, LagGrowth: h.lagGrowth(now), Hung: h.hung}
+	r := Report{Sample: s, Hung: h.hung, Stuck: h.trackHeads(s.Heads, now.Sub(previous.at))}
+	if !h.succeeded.IsZero() {
+		seconds := now.Sub(h.succeeded).Seconds()
+		r.SucceededSeconds = &seconds
+	}
 	i := h.indexAt(now.Add(-rateWindow))
 	if elapsed := now.Sub(h.points[i].at); elapsed >= time.Second {
 		r.Rate = float64(s.Handled-h.points[i].handled) / elapsed.Seconds()
 	}
 	for ; i >= 0 && r.RecentHandled+r.RecentFailed < minOutcomes; i-- {
 		r.RecentHandled = latest.succeeded - h.points[i].succeeded
-		r.RecentFailed = s.Failed - h.points[i].failed
+		r.RecentFailed = max(s.Failed-h.points[i].failed, s.Failing-h.points[i].failing)
 	}
+	if latest.streams != previous.streams || (latest.lag == nil) != (previous.lag == nil) {
+		h.tracker.sizes = nil // a rebalance changes the size, but not the trend
+	}
+	h.trackBacklog(now, &r)
 	return r
+}
+
+// trackHeads returns Report.Stuck. elapsed is the time since the previous sample.
+func (h *history) trackHeads(heads []Head, elapsed time.Duration) (stuck *Head) {
+	before := h.heads
+	h.heads = map[string]Head{}
+	for _, head := range heads {
+		if known, ok := before[head.Stream]; ok && known.MessageID == head.MessageID {
+			head.Seconds = known.Seconds + elapsed.Seconds()
+		}
+		h.heads[head.Stream] = head
+		if h.stuckAfter > 0 && head.Seconds >= h.stuckAfter.Seconds() && (stuck == nil || head.Seconds > stuck.Seconds) {
+			stuck = &head
+		}
+	}
+	return stuck
+}
+
+// trackBacklog sets the delay and the backlog of r. A backlog is measured in messages or, if the source
+// does not count them, by its age.
+func (h *history) trackBacklog(now time.Time, r *Report) {
+	var held, age float64
+	var delayed []string
+	for _, head := range r.Heads {
+		held = max(held, now.Sub(head.Received).Seconds())
+		age = max(age, now.Sub(head.Sent).Seconds())
+		if now.Sub(head.Sent) >= MinWait && len(delayed) < maxStreams {
+			delayed = append(delayed, head.Stream)
+		}
+	}
+	var handling float64 // a message does not wait while it is handled
+	if r.Longest != nil {
+		handling = r.Longest.Seconds
+	}
+	value, margin := age, 0.1
+	waits := age-handling >= 1
+	if r.Lag != nil {
+		value = float64(r.Lag.Messages - r.Lag.Paused)
+		margin *= r.Rate
+		waits = held-handling >= 1 || value-float64(r.Held) > minBacklog+r.Rate
+	}
+	if !waits {
+		h.tracker = Tracker{}
+		r.DelaySeconds = held // without a backlog, an old timestamp comes from the producer
+		return
+	}
+	h.tracker.Add(now, value)
+	if r.Rate > 0 || r.Longest == nil { // one slow call shows no trend
+		h.tracker.Assess(margin)
+	}
+	backlog := h.tracker.backlog
+	r.Backlog = &backlog
+	r.DelaySeconds = age
+	r.Delayed = delayed
+	if r.Lag != nil {
+		r.LagGrowth = backlog.slope
+	}
 }
 
 // trackHung updates h.hung. A handler that times out on every attempt would otherwise look healthy
@@ -85,25 +159,4 @@ func (h *history) indexAt(t time.Time) int {
 		}
 	}
 	return 0
-}
-
-// lagGrowth returns Report.LagGrowth. A single burst raises the lag in only one half of the window,
-// and a rebalance changes the number of streams, so neither counts as a trend.
-func (h *history) lagGrowth(now time.Time) float64 {
-	window := h.points[h.indexAt(now.Add(-trendWindow)):]
-	first := window[0]
-	last := window[len(window)-1]
-	if now.Sub(first.at) < trendWindow {
-		return 0
-	}
-	if slices.ContainsFunc(window, func(p point) bool { return p.lag == nil || p.streams != last.streams }) {
-		return 0
-	}
-	middle := h.points[h.indexAt(now.Add(-trendWindow/2))]
-	early := float64(middle.lag.Messages - first.lag.Messages)
-	late := float64(last.lag.Messages - middle.lag.Messages)
-	if early*late <= 0 {
-		return 0
-	}
-	return (early + late) / now.Sub(first.at).Seconds()
 }

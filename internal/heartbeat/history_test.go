@@ -38,9 +38,9 @@ func TestOnlyASustainedChangeOfTheLagIsATrend(t *testing.T) {
 		}
 		return replay(samples...).LagGrowth
 	}
-	require.InDelta(t, 50, growth(0, 100, 200, 300, 400, 500, 600, 700, 800), 0.1)
+	require.InDelta(t, 50, growth(100, 200, 300, 400, 500, 600, 700, 800, 900, 1000, 1100, 1200), 0.1)
 	require.Zero(t, growth(0, 100, 200, 300), "too short")
-	require.Zero(t, growth(0, 0, 0, 0, 0, 0, 9000, 8000, 7000), "a burst")
+	require.Negative(t, growth(0, 3000, 6000, 9000, 8900, 8800, 8700, 8600, 8500, 8400, 8300, 8200, 8100), "a burst")
 }
 
 // Once a bad deployment has blocked every key, only duplicates are still settled.

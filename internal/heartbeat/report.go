@@ -10,15 +10,12 @@ import (
 // Kind is the type of component that sends heartbeats. The values are stored.
 type Kind string
 
-// The components that send heartbeats.
+// The components that send heartbeats. Only cleaners of version 0.4.0 do.
 const (
 	Runner     Kind = "runner"
 	Dispatcher Kind = "dispatcher"
 	Cleaner    Kind = "cleaner"
 )
-
-// CleanerName is the subscriber name under which cleaners report.
-const CleanerName = "ackafter.retention"
 
 // Stopped is the state of a worker whose Run has returned. It equals consumer.Stopped.
 const Stopped = "stopped"
@@ -72,13 +69,20 @@ type Sample struct {
 	Failed  int64 `json:"failed"`
 	// Duplicates is the part of Handled for which no handler ran.
 	Duplicates int64 `json:"duplicates,omitempty"`
+	// Failing counts the messages whose first attempt has failed, less those that have then succeeded.
+	Failing int64 `json:"-"`
+	// LastError is the error of the latest attempt that has failed.
+	LastError string `json:"last_error,omitempty"`
 	// Retrying is the number of messages that wait in memory for another attempt.
 	Retrying int `json:"retrying,omitempty"`
 	// Unstored is the number of messages that can be neither processed nor set aside.
 	Unstored int `json:"unstored,omitempty"`
 	// Lag is nil if the source does not report it.
 	Lag *Lag `json:"lag,omitempty"`
-	// FallingBehind is that of consumer.Health, which also covers sources without a Lag.
+	// Held counts the messages in memory, and Heads lists the oldest of each stream. Both omit paused ones.
+	Held  int    `json:"-"`
+	Heads []Head `json:"-"`
+	// FallingBehind is that of consumer.Health.
 	FallingBehind string `json:"falling_behind,omitempty"`
 	// Longest is the handler or publisher call that has been running longest, if any.
 	Longest *Call `json:"longest,omitempty"`
@@ -91,6 +95,18 @@ type Lag struct {
 	Shared bool `json:"shared,omitempty"`
 	// Own is the part of a shared lag that was delivered to this worker, and that no other reports.
 	Own int64 `json:"own,omitempty"`
+	// Paused is the part that is known to wait because of a pause.
+	Paused int64 `json:"paused,omitempty"`
+}
+
+// Head is the oldest unsettled message of a stream.
+type Head struct {
+	Stream    string `json:"stream"`
+	MessageID string `json:"message_id"`
+	// Seconds is how long it has been the oldest. Only a Report has it.
+	Seconds float64 `json:"seconds"`
+	// Received is when the worker got the message. Sent is its timestamp, if it has an earlier one.
+	Received, Sent time.Time `json:"-"`
 }
 
 // Call is a running call into user code.
@@ -118,14 +134,31 @@ type Report struct {
 	// RecentHandled and RecentFailed count the latest outcomes of the handler, for a failure ratio.
 	RecentHandled int64 `json:"recent_handled"`
 	RecentFailed  int64 `json:"recent_failed"`
-	// LagGrowth is the change of the lag per second. It is zero unless the lag has moved in one
-	// direction throughout the last trendWindow.
-	LagGrowth float64 `json:"lag_growth,omitempty"`
+	// SucceededSeconds is how long ago a handler last succeeded. It is nil if none has.
+	SucceededSeconds *float64 `json:"succeeded_seconds,omitempty"`
+	// DelaySeconds is the age of the oldest waiting message. Delayed names the streams whose oldest
+	// has waited for MinWait.
+	DelaySeconds float64  `json:"delay_seconds,omitempty"`
+	Delayed      []string `json:"delayed,omitempty"`
+	// Backlog is nil while the worker keeps up. LagGrowth is its change per second, unless it is steady.
+	Backlog   *Backlog `json:"backlog,omitempty"`
+	LagGrowth float64  `json:"lag_growth,omitempty"`
+	// Stuck is the message that has held up its stream longest, once that has lasted Config.StuckAfter.
+	Stuck *Head `json:"stuck,omitempty"`
 	// Hung is the call that has used most of its timeout, if any. It stays set after that call has timed
 	// out, while the worker keeps trying and has not handled a message since.
 	Hung *Call `json:"hung,omitempty"`
 	// Obeys lists the Pause.Topic of each pause that the worker has applied.
 	Obeys []string `json:"obeys,omitempty"`
+	// NextSeconds is when the next report is due at the latest. It is zero in version 0.4.0.
+	NextSeconds float64 `json:"next_seconds,omitempty"`
+	// MayBeIdle is Config.MayBeIdle.
+	MayBeIdle bool `json:"may_be_idle,omitempty"`
+}
+
+// Timeout returns how long after r its worker is presumed dead.
+func (r Report) Timeout() time.Duration {
+	return max(reportInterval, time.Duration(r.NextSeconds*float64(time.Second))) + lateness
 }
 
 // Pause is an operator's request to stop work.

@@ -91,6 +91,8 @@ func (s *Subscriber) State() string {
 		return string(Warning)
 	case s.Unknown():
 		return "unknown"
+	case s.Idle():
+		return "idle"
 	case s.Running == 0:
 		return "stopped"
 	}
@@ -122,6 +124,14 @@ func (s *Subscriber) LagText() string {
 		return "-"
 	}
 	return Number(*s.Lag)
+}
+
+// DelayText formats DelaySeconds.
+func (s *Subscriber) DelayText() string {
+	if s.Running == 0 && s.Waiting.N == 0 {
+		return "-"
+	}
+	return Span(seconds(s.DelaySeconds))
 }
 
 // FailingText formats FailureRatio.

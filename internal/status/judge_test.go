@@ -36,11 +36,11 @@ func TestBlockedMessagesAreReportedUntilTheyAreProcessed(t *testing.T) {
 			text:     "1 message has failed and will be retried; 817 later ones with the same keys are blocked",
 		},
 	} {
-		j := subscriberJudge{Subscriber: &Subscriber{Name: "billing", SetAside: c.setAside}}
-		j.run()
-		require.Len(t, j.findings, 1, name)
-		require.Equal(t, Retrying, j.findings[0].Code, name)
-		require.Equal(t, c.level, j.findings[0].Level, name)
-		require.Equal(t, c.text, j.findings[0].Text, name)
+		s := Status{Subscribers: []*Subscriber{{Name: "billing", SetAside: c.setAside}}}
+		s.judge()
+		require.Len(t, s.Findings, 1, name)
+		require.Equal(t, Retrying, s.Findings[0].Code, name)
+		require.Equal(t, c.level, s.Findings[0].Level, name)
+		require.Equal(t, c.text, s.Findings[0].Text, name)
 	}
 }

@@ -20,7 +20,8 @@ import (
 // not read. The error wraps migrations.ErrOutdated if the schema has no inbox.
 func Read(ctx context.Context, pool *pgxpool.Pool, schema string) (*Status, error) {
 	return read(ctx, pool, schema, (*reader).workers, (*reader).pauses, (*reader).knownSubscribers, (*reader).unreported,
-		(*reader).setAside, (*reader).events, (*reader).webhooks, (*reader).steps, (*reader).retention)
+		(*reader).setAside, (*reader).postponed, (*reader).events, (*reader).webhooks, (*reader).steps, (*reader).retention,
+		(*reader).vacuum)
 }
 
 // ReadWorkers is like [Read], but reads only what heartbeats and pauses show.
@@ -59,16 +60,16 @@ func read(ctx context.Context, pool *pgxpool.Pool, schema string, parts ...func(
 }
 
 // readOnly runs f in a transaction that does not queue behind a migration's lock. Compiling the
-// queries would take longer than running them.
+// queries would take longer than running them, and only an index skips the empty pages of a bloated table.
 func readOnly(ctx context.Context, pool *pgxpool.Pool, f func(pgx.Tx) error) error {
-	const begin = "begin isolation level read committed read only; set local lock_timeout = '1s'; set local jit = off"
+	const begin = "begin isolation level read committed read only; set local lock_timeout = '1s'; set local jit = off; set local enable_seqscan = off"
 	return pgtx.WithConn(ctx, pool, func(conn *pgxpool.Conn) error {
 		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{BeginQuery: begin}, f)
 	})
 }
 
 func (r *reader) begin(ctx context.Context) (err error) {
-	r.catalog, err = pgtx.ReadCatalog(ctx, r.tx, r.schema, "workers", "pauses", "processed_messages", "failed_messages",
+	r.catalog, err = pgtx.ReadCatalog(ctx, r.tx, r.schema, "workers", "worker_activity", "pauses", "processed_messages", "failed_messages",
 		"outbox", "outbox_scheduled", "webhook_deliveries", "steps", "retention")
 	if err != nil {
 		return err
@@ -121,12 +122,16 @@ func (r *reader) finish() *Status {
 	s.Retention.Cleaners = append([]Worker{}, s.Retention.Cleaners...)
 	for _, name := range slices.Sorted(maps.Keys(r.subscribers)) {
 		sub := r.subscribers[name]
-		sub.addUpWorkers()
+		sub.addUp(s.At)
 		if sub.IsDestination() {
 			s.Destinations = append(s.Destinations, sub)
 		} else {
 			s.Subscribers = append(s.Subscribers, sub)
 		}
+	}
+	if len(s.Unreadable) > 0 {
+		s.add(Finding{Level: Note, Code: Incomplete, Subject: "status", Text: "this role cannot read all rows of " + strings.Join(s.Unreadable, ", "),
+			Advice: "`ackafter grants ROLE --uses viewer` prints the privileges."})
 	}
 	s.judge()
 	return s

@@ -2,9 +2,13 @@ package status
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/heartbeat"
 )
 
 // Each query skips through an index to its groups, and shares countBudget rows among them.
@@ -34,7 +38,7 @@ func (r *reader) setAside(ctx context.Context) error {
 	var messages, scheduled int64
 	var next *time.Time
 	var limited bool
-	return r.each(ctx, setAsideSQL, []any{failedBudget}, []any{&name, &reason, &messages, &scheduled, &next, &limited}, func() {
+	err := r.each(ctx, setAsideSQL, []any{failedBudget}, []any{&name, &reason, &messages, &scheduled, &next, &limited}, func() {
 		count := func(n int64) Count { return Count{N: n, AtLeast: limited && n > 0} }
 		s := &r.subscriber(name).SetAside
 		switch reason {
@@ -49,6 +53,46 @@ func (r *reader) setAside(ctx context.Context) error {
 		s.RequireAction = s.RequireAction.Plus(count(messages - scheduled))
 		s.NextAttempt = earliest(s.NextAttempt, orZero(next))
 	})
+	for name, sub := range r.subscribers {
+		if s := &sub.SetAside; err == nil && len(sub.Pauses) > 0 && !s.NextAttempt.IsZero() {
+			err = r.each(ctx, unpausedRetrySQL, []any{name}, []any{&next}, func() { s.NextAttempt = orZero(next) })
+		}
+	}
+	return err
+}
+
+const unpausedRetrySQL = `select min(next_attempt_at) from (select next_attempt_at, topic from {schema}.failed_messages
+	where subscriber_id = $1::text and next_attempt_at is not null order by next_attempt_at limit 1000) first
+where topic not in (select topic from {schema}.pauses where subscriber_id = $1::text)`
+
+// postponedSQL finds the blocked message that has waited longest behind a postponed one.
+const postponedSQL = `select head.message_id, b.message_id, b.failed_at
+from (select message_id, message_key, failed_at from {schema}.failed_messages
+	where subscriber_id = $1::text and reason = 'behind' order by failed_at limit 100) b,
+lateral (select message_id, reason from {schema}.failed_messages
+	where subscriber_id = $1::text and message_key is not null and sha256(message_key) = sha256(b.message_key) order by sequence limit 1) head
+where head.reason = 'waiting' order by b.failed_at limit 1`
+
+// postponed reports a handler that may be waiting for a message that cannot arrive before it stops waiting.
+func (r *reader) postponed(ctx context.Context) error {
+	for _, name := range slices.Sorted(maps.Keys(r.subscribers)) {
+		if sub := r.subscribers[name]; sub.SetAside.Postponed.N == 0 || sub.SetAside.Blocked.N == 0 || sub.Paused() {
+			continue
+		}
+		var head, blocked string
+		var since time.Time
+		err := r.each(ctx, postponedSQL, []any{name}, []any{&head, &blocked, &since}, func() {
+			r.status.add(Finding{
+				Level: limits{warning: heartbeat.MinWait}.level(r.status.At.Sub(since)), Code: KeyPostponed, Subscriber: name,
+				Text:   fmt.Sprintf("message %.100q is postponed, and %.100q with the same key has waited behind it for %s", head, blocked, r.status.Age(since)),
+				Advice: "If the first waits for the second, neither can succeed: give them different keys, or let the handler accept either order.",
+			})
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 const eventsSQL = `with recursive groups as (
@@ -119,27 +163,10 @@ func (r *reader) webhooks(ctx context.Context) error {
 	var w Webhooks
 	return r.each(ctx, webhooksSQL, []any{countBudget}, []any{&w.Source, &w.Oldest, &w.N, &w.AtLeast}, func() {
 		r.status.Webhooks = append(r.status.Webhooks, w)
+		r.status.add(Finding{
+			Level: limits{waitingWarning, waitingCritical}.level(r.status.At.Sub(w.Oldest)), Code: WebhooksWaiting, Subject: "webhooks/" + w.Source,
+			Text:   fmt.Sprintf("%s for a worker, the oldest for %s", counted(w.Count, "webhook waits", "webhooks wait"), r.status.Age(w.Oldest)),
+			Advice: "Start or resume the worker of this source.",
+		})
 	})
-}
-
-const openStepsSQL = `select count(*), min(started_at), count(*) = $1::int8 from (select started_at from {schema}.steps
-	where finished_at is null and (busy_until < now()) is not false order by started_at limit $1::int8) oldest`
-
-func (r *reader) steps(ctx context.Context) error {
-	if !r.canRead("steps") {
-		return nil
-	}
-	var oldest *time.Time
-	open := &r.status.OpenSteps
-	return r.each(ctx, openStepsSQL, []any{countBudget}, []any{&open.N, &oldest, &open.AtLeast}, func() { open.Oldest = orZero(oldest) })
-}
-
-func (r *reader) retention(ctx context.Context) error {
-	if !r.canRead("retention") {
-		return nil
-	}
-	var cleaned *time.Time
-	retention := &r.status.Retention
-	const sql = `select extract(epoch from keep)::float8, cleaned_at from {schema}.retention where kind = 'processed'`
-	return r.each(ctx, sql, nil, []any{&retention.KeepSeconds, &cleaned}, func() { retention.CleanedAt = orZero(cleaned) })
 }

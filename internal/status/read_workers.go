@@ -1,8 +1,11 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -11,24 +14,27 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 )
 
-// workersSQL returns every running worker, and the last 100 others of each subscriber.
 const workersSQL = `select subscriber_id, id, kind, host, pid, version, started_at, seen_at, report::text
-from (select *, row_number() over (partition by subscriber_id, alive order by seen_at desc) as n
-	from {schema}.workers, lateral (select state <> 'stopped' and seen_at > now() - make_interval(secs => $1::float8)) as presence (alive)) w
-where alive or n <= 100
-order by subscriber_id, alive desc, case when not alive then n end, host, pid, id`
+from {schema}.workers order by subscriber_id, id`
+
+// maxEnded is how many ended workers of a subscriber are kept.
+const maxEnded = 100
 
 func (r *reader) workers(ctx context.Context) error {
+	if !r.catalog.HasTable("workers") {
+		r.status.add(Finding{Level: Note, Code: Incomplete, Subject: "status",
+			Text: "workers are unknown, because the table for heartbeats is not installed", Advice: "Run `ackafter migrate`."})
+	}
 	if !r.canRead("workers") {
 		return nil
 	}
-	r.status.heartbeats = true
 	var row Worker
 	var report []byte
 	dest := []any{&row.Subscriber, &row.ID, &row.Kind, &row.Host, &row.PID, &row.Version, &row.StartedAt, &row.SeenAt, &report}
-	return r.each(ctx, workersSQL, []any{heartbeat.Timeout.Seconds()}, dest, func() {
+	err := r.each(ctx, workersSQL, nil, dest, func() {
 		w := row
 		_ = json.Unmarshal(report, &w.Report) // a field of another type, from a later version, stays zero
+		w.upgrade()
 		w.Presence = presenceOf(w, r.status.At)
 		if w.Kind == heartbeat.Cleaner {
 			r.status.Retention.Cleaners = append(r.status.Retention.Cleaners, w)
@@ -37,6 +43,21 @@ func (r *reader) workers(ctx context.Context) error {
 		sub := r.subscriber(w.Subscriber)
 		sub.Workers = append(sub.Workers, w)
 	})
+	for _, sub := range r.subscribers {
+		sub.sortWorkers()
+	}
+	return err
+}
+
+// upgrade derives from a report of version 0.4.0 what later versions measure.
+func (w *Worker) upgrade() {
+	if w.NextSeconds > 0 {
+		return
+	}
+	w.RecentFailed += int64(w.Retrying)
+	if w.LagGrowth > 0 {
+		w.Backlog = &heartbeat.Backlog{Seconds: heartbeat.MinWait.Seconds(), Trend: heartbeat.Growing}
+	}
 }
 
 func presenceOf(w Worker, now time.Time) Presence {
@@ -45,54 +66,58 @@ func presenceOf(w Worker, now time.Time) Presence {
 		return Stopped
 	case w.State == heartbeat.Stopped:
 		return Failed
-	case now.Sub(w.SeenAt) >= heartbeat.Timeout:
+	case now.Sub(w.SeenAt) >= w.Timeout():
 		return Lost
 	}
 	return Alive
 }
 
-// addUpWorkers sets the fields of s that summarize its running workers.
-func (s *Subscriber) addUpWorkers() {
+// sortWorkers puts the running workers first, and then the one that has ended last.
+func (s *Subscriber) sortWorkers() {
+	alive := filter(s.Workers, func(w Worker) bool { return w.Presence == Alive })
+	ended := filter(s.Workers, func(w Worker) bool { return w.Presence != Alive })
+	slices.SortStableFunc(alive, func(a, b Worker) int { return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.PID, b.PID)) })
+	slices.SortStableFunc(ended, func(a, b Worker) int { return b.SeenAt.Compare(a.SeenAt) })
+	s.Running = len(alive)
+	s.Workers = append(alive, ended[:min(len(ended), maxEnded)]...)
+}
+
+// addUp sets the fields of s that summarize its workers.
+func (s *Subscriber) addUp(now time.Time) {
 	var ownLag, sharedLag int64
 	var sharedGrowth float64
-	hasLag := false
 	for _, w := range s.alive() {
-		s.Running++
 		s.Rate += w.Rate
-		s.RecentHandled += w.RecentHandled
-		s.RecentFailed += w.RecentFailed + int64(w.Retrying)
-		if w.Lag == nil {
+		switch {
+		case w.Lag == nil:
 			continue
-		}
-		hasLag = true
-		if !w.Lag.Shared {
+		case w.Lag.Shared:
+			ownLag += w.Lag.Own
+			sharedLag = max(sharedLag, w.Lag.Messages-w.Lag.Own)
+			sharedGrowth = cmp.Or(sharedGrowth, w.LagGrowth) // a worker that has just started knows no trend
+		default:
 			ownLag += w.Lag.Messages
 			s.LagGrowth += w.LagGrowth
-			continue
 		}
-		ownLag += w.Lag.Own
-		sharedLag = max(sharedLag, w.Lag.Messages-w.Lag.Own)
-		if sharedGrowth == 0 { // a worker that has just started knows no trend
-			sharedGrowth = w.LagGrowth
-		}
-	}
-	s.LagGrowth += sharedGrowth
-	if hasLag {
 		total := ownLag + sharedLag
 		s.Lag = &total
+	}
+	s.LagGrowth += sharedGrowth
+	for _, w := range s.alive() {
+		s.DelaySeconds = max(s.DelaySeconds, s.delayOf(w).Seconds())
+	}
+	if s.Waiting.N > 0 {
+		s.DelaySeconds = now.Sub(s.Waiting.Oldest).Seconds()
+	}
+	for _, w := range s.witnesses(now) {
+		if w.Presence == Alive || s.RecentHandled+s.RecentFailed < minFailures {
+			s.RecentHandled += w.RecentHandled
+			s.RecentFailed += w.RecentFailed
+		}
 	}
 	if s.RecentFailed > 0 {
 		s.FailureRatio = float64(s.RecentFailed) / float64(s.RecentFailed+s.RecentHandled)
 	}
-}
-
-func (s *Subscriber) alive() (alive []Worker) {
-	for _, w := range s.Workers {
-		if w.Presence == Alive {
-			alive = append(alive, w)
-		}
-	}
-	return alive
 }
 
 func (r *reader) pauses(ctx context.Context) error {
@@ -141,13 +166,8 @@ group by subscriber_id`
 // unreported finds the subscribers that still handle messages after their last heartbeat. That happens
 // when a deployment is rolled back to a version without heartbeats.
 func (r *reader) unreported(ctx context.Context) error {
-	lastSeen := map[string]time.Time{}
-	for name, sub := range r.subscribers {
-		if len(sub.Workers) > 0 && sub.Workers[0].Presence != Alive {
-			lastSeen[name] = sub.Workers[0].SeenAt
-		}
-	}
-	if len(lastSeen) == 0 || r.layout.Remote || !r.canRead("processed_messages") {
+	ended := func(sub *Subscriber) bool { return sub != nil && sub.Running == 0 && len(sub.Workers) > 0 }
+	if !slices.ContainsFunc(slices.Collect(maps.Values(r.subscribers)), ended) || r.layout.Remote || !r.canRead("processed_messages") {
 		return nil
 	}
 	var name string
@@ -155,8 +175,8 @@ func (r *reader) unreported(ctx context.Context) error {
 	table := pgx.Identifier{r.schema, "processed_messages"}.Sanitize()
 	return r.each(ctx, recentlyHandledSQL, []any{table}, []any{&name, &handled}, func() {
 		// A worker that was killed may have handled messages until its next heartbeat was due.
-		if seen, ok := lastSeen[name]; ok && handled.Sub(seen) > heartbeat.Timeout {
-			r.subscribers[name].Unreported = true
+		if sub := r.subscribers[name]; ended(sub) {
+			sub.Unreported = handled.Sub(sub.Workers[0].SeenAt) > sub.Workers[0].Timeout()
 		}
 	})
 }

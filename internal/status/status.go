@@ -1,8 +1,12 @@
 // Package status decides whether anything is wrong with a service. `ackafter status`, `ackafter check`,
 // the overview of the web UI and the alerts of package otel all show its findings, so they agree.
 //
-// [Read] collects facts from the tables, in a time that does not grow with a backlog, and judge.go
-// turns them into findings. Texts are not escaped. The JSON form is the output of `ackafter status --json`.
+// [Read] collects facts from the tables, in a time that does not grow with a backlog. The rules ask how
+// long work has waited (delay), whether any succeeds (progress), whether workers run, and whether vacuum
+// is held back. Texts are not escaped. The JSON form is the output of `ackafter status --json`.
+//
+// To add a finding, add its [Code], and list a method of reader in [Read] that calls Status.add. The CLI,
+// the web UI and the alerts need no change.
 package status
 
 import (
@@ -30,8 +34,6 @@ type Status struct {
 	Retention Retention `json:"retention"`
 	// Unreadable lists the installed tables that the role may not read.
 	Unreadable []string `json:"unreadable,omitempty"`
-
-	heartbeats bool // the table workers was read
 }
 
 // Subscriber is the state of a subscriber or of an outbox destination.
@@ -48,6 +50,8 @@ type Subscriber struct {
 	Lag *int64 `json:"lag"`
 	// LagGrowth is its sustained change per second.
 	LagGrowth float64 `json:"lag_growth"`
+	// DelaySeconds is the age of the oldest waiting message or event, as far as it is known.
+	DelaySeconds float64 `json:"delay_seconds"`
 	// FailureRatio is the share of RecentFailed among the latest outcomes.
 	FailureRatio  float64 `json:"failure_ratio"`
 	RecentFailed  int64   `json:"recent_failed"`
@@ -99,6 +103,11 @@ func (s *Subscriber) Paused() bool {
 // Unknown reports whether the number of workers is unknown, because they send no heartbeats.
 func (s *Subscriber) Unknown() bool { return len(s.Workers) == 0 || s.Unreported }
 
+// Idle reports whether s has no worker, and has declared that to be normal.
+func (s *Subscriber) Idle() bool {
+	return len(s.Workers) > 0 && s.Workers[0].Presence == Stopped && s.Workers[0].MayBeIdle
+}
+
 // Presence says whether a worker is alive.
 type Presence string
 
@@ -111,7 +120,7 @@ const (
 	Lost    Presence = "lost"
 )
 
-// Worker is the latest heartbeat of a runner, dispatcher or cleaner.
+// Worker is the latest heartbeat of a runner or dispatcher.
 type Worker struct {
 	heartbeat.Identity
 	heartbeat.Report
@@ -181,7 +190,8 @@ type Retention struct {
 	// KeepSeconds is the retention period of deduplication records, or zero if none is set.
 	KeepSeconds float64   `json:"keep_seconds"`
 	CleanedAt   time.Time `json:"cleaned_at,omitzero"`
-	Cleaners    []Worker  `json:"cleaners"`
+	// Cleaners lists only those of version 0.4.0, because others send no heartbeats.
+	Cleaners []Worker `json:"cleaners"`
 }
 
 // All returns the subscribers, followed by the destinations.
@@ -199,5 +209,11 @@ func (s *Status) Find(name string) *Subscriber {
 
 // Obeying returns the number of running workers that have applied the pause of topic.
 func (s *Subscriber) Obeying(topic string) int {
-	return len(slices.DeleteFunc(s.alive(), func(w Worker) bool { return !w.Obeying(topic) }))
+	return len(filter(s.alive(), func(w Worker) bool { return w.Obeying(topic) }))
+}
+
+func (s *Subscriber) alive() []Worker { return s.Workers[:s.Running] }
+
+func filter(workers []Worker, keep func(Worker) bool) []Worker {
+	return slices.DeleteFunc(slices.Clone(workers), func(w Worker) bool { return !keep(w) })
 }

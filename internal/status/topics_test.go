@@ -16,7 +16,7 @@ func subscriberWith(samples ...heartbeat.Sample) *Subscriber {
 		w.Sample = sample
 		s.Workers = append(s.Workers, w)
 	}
-	s.addUpWorkers()
+	s.sortWorkers()
 	return s
 }
 
@@ -33,9 +33,9 @@ func TestKafkaTopicsAreListedOnlyIfAllAreKnown(t *testing.T) {
 
 func TestWaitingRewindIsCriticalAtOnce(t *testing.T) {
 	t.Parallel()
-	j := subscriberJudge{Subscriber: subscriberWith(heartbeat.Sample{State: "paused", Reason: "run " + checkpoint.ConfirmCommand})}
-	j.blockedWorkers()
-	require.Len(t, j.findings, 1)
-	require.Equal(t, Critical, j.findings[0].Level)
-	require.Contains(t, j.findings[0].Advice, `--subscriber "billing" --yes`)
+	s := Status{Subscribers: []*Subscriber{subscriberWith(heartbeat.Sample{State: "paused", Reason: "run " + checkpoint.ConfirmCommand})}}
+	s.judge()
+	require.Len(t, s.Findings, 1)
+	require.Equal(t, Critical, s.Findings[0].Level)
+	require.Contains(t, s.Findings[0].Advice, `--subscriber "billing" --yes`)
 }

@@ -22,6 +22,8 @@ type Node[T any] struct {
 	key      *keyState[T] // nil without a key
 	lent     bool         // see Queue.Lend
 
+	older, newer *Node[T] // the held items, in the order of Add
+
 	// Bytes counts against the queue's Budget. It must not change while the item is held.
 	Bytes int
 }
@@ -82,6 +84,8 @@ type Queue[T Item[T]] struct {
 	suspend      func(T) bool
 	suspended    map[*Node[T]]bool
 	closed       bool
+
+	oldest, newest *Node[T]
 }
 
 // New returns a queue that holds up to capacity items.
@@ -130,6 +134,7 @@ func (q *Queue[T]) Add(items ...T) {
 			heap.Push(&q.ready, n)
 		}
 		q.occupy(n)
+		q.link(n)
 		bytes += n.Bytes
 	}
 	q.account.add(len(items), bytes)
@@ -216,6 +221,7 @@ func (q *Queue[T]) Done(items ...T) {
 	for _, item := range items {
 		n := item.node()
 		q.vacate(n)
+		q.unlink(n)
 		bytes += n.Bytes
 		delete(q.retrying, n)
 		if n.key != nil {

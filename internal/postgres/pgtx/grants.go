@@ -167,7 +167,6 @@ func maintenanceComponents() []Component {
 			Optional: map[string]Grants{
 				"cleaning the timeline":     CleanTimelineGrants,
 				"recording changed periods": HistoryGrants,
-				"heartbeats":                HeartbeatGrants,
 			},
 		},
 		{

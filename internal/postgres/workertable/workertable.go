@@ -1,7 +1,7 @@
 // Package workertable stores heartbeats in PostgreSQL, and reads pauses from it.
 //
 // A heartbeat is one round trip and one transaction that does not wait for the disk or a standby, and
-// gives up almost at once on a lock. It never waits for a connection of the pool: if all are in use,
+// whose writes give up almost at once on a lock. It never waits for a connection of the pool: if all are in use,
 // for example by hung handlers, it briefly opens another. Its statements bypass the pool's query
 // tracer, and need no session state, so they work through a transaction pooler.
 package workertable
@@ -37,10 +37,16 @@ const (
 from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 where nspname = $1::name and relname in ('workers', 'worker_activity', 'pauses')`
 
-	settingsSQL = `select pg_catalog.set_config('synchronous_commit', 'off', true),
-	pg_catalog.set_config('lock_timeout', '10ms', true), pg_catalog.set_config('statement_timeout', '2s', true)`
+	// An old snapshot leaves empty pages behind, which only an index skips.
+	settings = `pg_catalog.set_config('synchronous_commit', 'off', true), pg_catalog.set_config('lock_timeout', '10ms', true),
+	pg_catalog.set_config('statement_timeout', '2s', true), pg_catalog.set_config('enable_seqscan', 'off', true),
+	pg_catalog.set_config('jit', 'off', true)`
 
-	pausesSQL = `select coalesce(json_agg(json_build_object('topic', topic, 'reason', reason, 'actor', actor, 'since', paused_at) order by topic), '[]')
+	settingsSQL = `select ` + settings
+
+	// It includes the settings, so that a heartbeat without a report is one statement.
+	pausesSQL = `select coalesce(json_agg(json_build_object('topic', topic, 'reason', reason, 'actor', actor, 'since', paused_at) order by topic), '[]'),
+	` + settings + `
 from {schema}.pauses where subscriber_id = $1::text`
 
 	// The condition keeps a heartbeat that was delayed in the network from reviving a stopped worker.
@@ -59,11 +65,26 @@ on conflict (minute, subscriber_id) do update set handled = a.handled + excluded
 	// running worker of the same subscriber deletes them earlier.
 	expireWorkersSQL = `delete from {schema}.workers where (subscriber_id, id) in (select subscriber_id, id from {schema}.workers
 	where seen_at < now() - case when subscriber_id = $1::text then interval '1 hour' else interval '7 days' end
-	limit 10000 for update skip locked)`
+	order by subscriber_id, id limit 10000 for update skip locked)`
 
 	expireActivitySQL = `delete from {schema}.worker_activity where (minute, subscriber_id) in (select minute, subscriber_id
 	from {schema}.worker_activity where minute < now() - interval '25 hours' limit 10000 for update skip locked)`
 )
+
+// HoldSQL returns what holds vacuum back, and since when at the latest. It returns no row unless that
+// has lasted for five minutes. {schema} stands for the schema.
+//
+// A plain role sees the transaction ID that another session holds, but not its time. So the ID is dated
+// by the first row of worker_activity that was written after it. Every worker writes one every few minutes.
+const HoldSQL = `with holders (name, age, direct) as (
+	select case when datid is null then 'the standby of process ' else 'the transaction of process ' end || pid,
+		greatest(age(backend_xid), case when coalesce(datname = current_database(), true) then age(backend_xmin) end), age(backend_xid)
+	from pg_catalog.pg_stat_activity where pid not in (select pid from pg_catalog.pg_stat_progress_vacuum)
+	union all select 'the replication slot ' || slot_name, age(xmin), age(xmin) from pg_catalog.pg_replication_slots
+	union all select 'the prepared transaction ' || gid, age(transaction), age(transaction) from pg_catalog.pg_prepared_xacts),
+oldest as (select name, age from holders where age is not null order by age desc, direct desc nulls last limit 1)
+select name, (select minute + interval '1 minute' from {schema}.worker_activity where age(xmin) < age order by minute limit 1)
+from oldest where age > (select age(xmin) from {schema}.worker_activity where minute < now() - interval '6 minutes' order by minute desc limit 1)`
 
 // Store implements heartbeat.Store for one worker. It is not safe for concurrent use.
 type Store struct {
@@ -147,11 +168,11 @@ func (s *Store) probe(ctx context.Context, conn *pgconn.PgConn) error {
 
 func (s *Store) exchange(ctx context.Context, conn *pgconn.PgConn, b heartbeat.Beat) (reply heartbeat.Reply, err error) {
 	// The pauses come first, so that they are read even if the report cannot be stored.
-	var statements []statement
+	statements := []statement{{settingsSQL, nil}}
 	if s.access.pauses {
-		statements = append(statements, statement{pausesSQL, texts(b.Identity.Subscriber)})
+		statements[0] = statement{pausesSQL, texts(b.Identity.Subscriber)}
 	}
-	if s.access.report {
+	if s.access.report && !b.SkipReport {
 		statements = append(statements, statement{reportSQL, reportArgs(b)})
 	}
 	results, err := s.transact(ctx, conn, statements)
@@ -167,7 +188,14 @@ func (s *Store) exchange(ctx context.Context, conn *pgconn.PgConn, b heartbeat.B
 
 	// These statements touch rows that workers share. They have their own transaction, so that a
 	// conflict does not cost the heartbeat.
-	_, err = s.transact(ctx, conn, s.maintenance(b))
+	statements = s.maintenance(b)
+	if len(statements) > 0 {
+		_, err = s.transact(ctx, conn, append([]statement{{settingsSQL, nil}}, statements...))
+	}
+	if b.Expire && s.access.activity {
+		results, _ = s.transact(ctx, conn, []statement{{settingsSQL, nil}, {HoldSQL, nil}}) // the role may not read the views
+		reply.VacuumHeld = len(results) == 2 && len(results[1].Rows) == 1
+	}
 	reply.ActivityStored = err == nil && b.Activity != heartbeat.Activity{}
 	if pgerr.IsContention(err) {
 		return reply, nil
@@ -182,7 +210,7 @@ func (s *Store) maintenance(b heartbeat.Beat) (statements []statement) {
 	if b.Expire && s.access.activity {
 		statements = append(statements, statement{expireActivitySQL, nil})
 	}
-	if a := b.Activity; a != (heartbeat.Activity{}) && s.access.activity {
+	if a := b.Activity; (a != heartbeat.Activity{} || b.Expire) && s.access.activity {
 		args := texts(b.Identity.Subscriber, fmt.Sprint(a.Handled), fmt.Sprint(a.Failed), fmt.Sprint(a.PartitionLagSeconds), fmt.Sprint(a.QueueLag))
 		statements = append(statements, statement{activitySQL, args})
 	}
@@ -197,31 +225,34 @@ type statement struct {
 // transact runs statements in one implicit transaction and one round trip. It returns the results
 // up to the first error.
 func (s *Store) transact(ctx context.Context, conn *pgconn.PgConn, statements []statement) ([]*pgconn.Result, error) {
-	if len(statements) == 0 {
-		return nil, nil
-	}
 	var batch pgconn.Batch
-	batch.ExecParams(settingsSQL, nil, nil, nil, nil)
 	for _, st := range statements {
 		batch.ExecParams(s.expand.Replace(st.sql), st.args, nil, nil, nil)
 	}
-	results, err := conn.ExecBatch(ctx, &batch).ReadAll()
-	return results[min(1, len(results)):], err
+	return conn.ExecBatch(ctx, &batch).ReadAll()
 }
 
 func reportArgs(b heartbeat.Beat) [][]byte {
 	r := b.Report
 	r.Reason = storable(r.Reason)
-	r.Streams = nil
-	for _, name := range b.Report.Streams {
-		r.Streams = append(r.Streams, storable(name))
-	}
+	r.LastError = storable(r.LastError)
+	r.Streams = storableList(r.Streams)
+	r.Delayed = storableList(r.Delayed)
 	r.Longest = storableCall(r.Longest)
 	r.Hung = storableCall(r.Hung)
-	r.FallingBehind = storable(r.FallingBehind)
+	if r.Stuck != nil {
+		r.Stuck = &heartbeat.Head{Stream: storable(r.Stuck.Stream), MessageID: storable(r.Stuck.MessageID), Seconds: r.Stuck.Seconds}
+	}
 	report, _ := json.Marshal(r) // cannot fail: its numbers are finite
 	id := b.Identity
 	return texts(id.Subscriber, id.ID, string(id.Kind), storable(id.Host), strconv.Itoa(id.PID), storable(id.Version), r.State, string(report))
+}
+
+func storableList(texts []string) (list []string) {
+	for _, text := range texts {
+		list = append(list, storable(text))
+	}
+	return list
 }
 
 func storableCall(c *heartbeat.Call) *heartbeat.Call {

@@ -55,7 +55,7 @@ func (c *countingTracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx
 
 func (*countingTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
-func TestHeartbeatIsThreeStatementsInOneRoundTrip(t *testing.T) {
+func TestHeartbeatIsAtMostTwoStatementsInOneRoundTrip(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)
 	var tracer countingTracer
@@ -73,10 +73,12 @@ func TestHeartbeatIsThreeStatementsInOneRoundTrip(t *testing.T) {
 	}))
 
 	const beats = 10
-	for range beats {
-		mustExchange(t, s, beat("a", "running"))
+	for i := range beats {
+		b := beat("a", "running")
+		b.SkipReport = i%2 == 0
+		mustExchange(t, s, b)
 	}
-	require.Equal(t, 3*beats, strings.Count(wire.String(), "B\tCommandComplete"))
+	require.Equal(t, beats+beats/2, strings.Count(wire.String(), "B\tCommandComplete"))
 	require.Equal(t, beats, strings.Count(wire.String(), "B\tReadyForQuery"))
 	require.Zero(t, tracer.queries.Load(), "programs that count their statements see none")
 	require.Equal(t, 1, db.Int(t, "select count(*) from %s.workers"))

@@ -23,11 +23,11 @@ func (f *Fleet) Await(want int, sql string, args ...any) {
 	}, limit, poll, sql)
 }
 
-// AwaitState waits until every component of the processes, except the cleaner, reports state.
+// AwaitState waits until every component of the processes reports state.
 func (f *Fleet) AwaitState(state string, processes ...*Process) {
 	f.t.Helper()
 	for _, p := range processes {
-		f.Await(1, "select coalesce(bool_and(state = $2), false)::int from %s.workers where pid = $1 and kind <> 'cleaner'", p.PID(), state)
+		f.Await(1, "select coalesce(bool_and(state = $2), false)::int from %s.workers where pid = $1", p.PID(), state)
 	}
 }
 

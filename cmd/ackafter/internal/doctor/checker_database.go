@@ -107,15 +107,12 @@ func (c *checker) commits(ctx context.Context) error {
 }
 
 func (c *checker) failures(ctx context.Context) error {
-	var all, forGood, overdue int64
-	err := c.row(ctx, `select count(*), count(*) filter (where next_attempt_at is null and reason <> 'behind'),
-	count(*) filter (where next_attempt_at < now() - interval '15 minutes' and reason <> 'behind')
-from `+c.table("failed_messages")).Scan(&all, &forGood, &overdue)
+	var all, forGood int64
+	err := c.row(ctx, `select count(*), count(*) filter (where next_attempt_at is null and reason <> 'behind')
+from `+c.table("failed_messages")).Scan(&all, &forGood)
 	switch {
 	case err != nil:
 		return err
-	case overdue > 0:
-		c.addf(Problem, "due for more than 15 minutes: %d; is a worker of their subscriber running? See `ackafter failures list`", overdue)
 	case all > 0:
 		c.addf(Note, "set aside: %d, requiring action: %d; see `ackafter failures groups`", all, forGood)
 	default:

@@ -12,7 +12,6 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/retention"
@@ -68,11 +67,10 @@ func (c *checker) retention(ctx context.Context) error {
 		c.addf(Problem, "Horizon is %s, but --keep is only %s, so a message whose record is deleted could take effect twice: "+
 			"set Horizon below the retention period", operator.Span(c.Horizon), operator.Span(c.Keep))
 	}
-	var keepMillis, idleSeconds float64
+	var keepMillis float64
 	err := migrations.CheckFeature(ctx, c.unprepared, c.Schema, migrations.Retention)
 	if err == nil {
-		err = c.row(ctx, `select extract(epoch from keep)::float8 * 1000, coalesce(extract(epoch from now() - cleaned_at)::float8, 0)
-from `+c.table("retention")+` where kind = 'processed'`).Scan(&keepMillis, &idleSeconds)
+		err = c.row(ctx, `select extract(epoch from keep)::float8 * 1000 from `+c.table("retention")+` where kind = 'processed'`).Scan(&keepMillis)
 	}
 	notRecorded := errors.Is(err, migrations.ErrOutdated) || errors.Is(err, pgx.ErrNoRows)
 	keptForever := keepMillis >= float64(retention.Forever.Milliseconds())
@@ -85,9 +83,6 @@ from `+c.table("retention")+` where kind = 'processed'`).Scan(&keepMillis, &idle
 	}
 	if c.Keep == 0 {
 		c.Keep = milliseconds(keepMillis)
-	}
-	if idleSeconds >= status.MaxCleanerIdle.Seconds() {
-		return errors.New("no cleaner has run for two days: start one, or run `ackafter retention run`")
 	}
 	c.addf(OK, "deduplication records are kept for %s", operator.Span(milliseconds(keepMillis)))
 	return nil

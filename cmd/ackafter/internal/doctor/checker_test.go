@@ -73,10 +73,10 @@ func TestDatabase(t *testing.T) {
 	d.Uses = Components()
 	text := report(t, d)
 	require.Contains(t, text, "problem rights: outbox-writer: grant insert on")
-	require.Contains(t, text, "problem retention: no cleaner")
+	require.Contains(t, text, "note status: retention: no cleaner")
 	require.Regexp(t, "problem workers.*grant select, insert on", text)
 	require.Regexp(t, "problem workers.*synchronous_commit is off", text)
-	require.Contains(t, text, "problem failures: due for more than 15 minutes: 2")
+	require.Contains(t, text, "note status: billing: a retry has been due")
 
 	d.Uses = []string{"outbox"}
 	require.Regexp(t, "(?s)problem commits.*problem rights: outbox-dispatcher.*problem rights: outbox-writer", report(t, d))

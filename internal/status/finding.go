@@ -1,0 +1,109 @@
+package status
+
+import (
+	"slices"
+	"time"
+)
+
+// Level is the severity of a finding.
+type Level string
+
+// Critical means that work has stopped or is failing, and Warning that an operator should look soon.
+// A Note needs no attention. OK is the level of a subscriber without findings.
+const (
+	Critical Level = "critical"
+	Warning  Level = "warning"
+	Note     Level = "note"
+	OK       Level = "ok"
+)
+
+func (l Level) rank() int { return slices.Index([]Level{Critical, Warning, Note, OK}, l) }
+
+// Code identifies a type of finding. Scripts and alert rules match these values.
+type Code string
+
+// The codes of all findings.
+const (
+	NoWorkers       Code = "no_workers"
+	WorkerLost      Code = "worker_lost"
+	HandlerHung     Code = "handler_hung"
+	WorkerBlocked   Code = "worker_blocked"
+	FailureRatio    Code = "failure_ratio"
+	MessageStuck    Code = "message_stuck"
+	BacklogGrowing  Code = "backlog_growing"
+	Paused          Code = "paused"
+	RequiresAction  Code = "requires_action"
+	Retrying        Code = "retrying"
+	RetriesOverdue  Code = "retries_overdue"
+	KeyPostponed    Code = "key_postponed"
+	EventsWaiting   Code = "events_waiting"
+	WebhooksWaiting Code = "webhooks_waiting"
+	OpenSteps       Code = "open_steps"
+	RetentionIdle   Code = "retention_idle"
+	VacuumHeld      Code = "vacuum_held"
+	Incomplete      Code = "incomplete"
+)
+
+// Finding is something that an operator should know.
+type Finding struct {
+	Level Level `json:"level"`
+	Code  Code  `json:"code"`
+	// Subscriber is empty if the finding concerns none.
+	Subscriber string `json:"subscriber,omitempty"`
+	// Subject is what the finding is about, for display.
+	Subject string `json:"subject"`
+	Text    string `json:"text"`
+	// Advice is the next step.
+	Advice string `json:"advice,omitempty"`
+}
+
+// NeedsAttention reports whether f makes `ackafter status` fail.
+func (f Finding) NeedsAttention() bool { return f.Level == Critical || f.Level == Warning }
+
+// add records f, unless its level is OK. Its Subject defaults to its subscriber.
+func (s *Status) add(f Finding) {
+	if f.Subject == "" {
+		f.Subject = Label(f.Subscriber)
+	}
+	if f.Level != OK {
+		s.Findings = append(s.Findings, f)
+	}
+}
+
+// limits are the ages from which a wait is a warning, and critical. Zero means never.
+type limits struct{ warning, critical time.Duration }
+
+func (l limits) level(age time.Duration) Level {
+	switch {
+	case l.critical > 0 && age >= l.critical:
+		return Critical
+	case l.warning > 0 && age >= l.warning:
+		return Warning
+	}
+	return OK
+}
+
+// The thresholds of the findings.
+const (
+	// grace is how long a subscriber may have no worker after a clean stop, or a worker may wait for a
+	// dependency. It covers a restart and a rebalance.
+	grace = 20 * time.Second
+	// handover is how long a problem that a worker has reported outlasts that worker. Its successor
+	// needs that long to see the problem.
+	handover = 45 * time.Second
+	// crashPeriod is how long a crash is reported.
+	crashPeriod = 10 * time.Minute
+
+	maxFailureRatio = 0.5
+	minFailures     = 10
+	// minWork is how long a backlog must take to handle. A shorter one is not the cause of old timestamps.
+	minWork = 10 * time.Second
+
+	waitingWarning  = time.Minute
+	waitingCritical = 5 * time.Minute
+	retriesOverdue  = 15 * time.Minute
+	pauseWarning    = time.Hour
+	stepsWarning    = 15 * time.Minute
+	vacuumWarning   = time.Hour
+	cleanerWarning  = 48 * time.Hour
+)

@@ -1,0 +1,140 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/plaintext"
+)
+
+// noun returns the word for a worker of this subscriber.
+func (j *subscriberJudge) noun() string {
+	if j.IsDestination() {
+		return "dispatcher"
+	}
+	return "worker"
+}
+
+// others returns the suffix for a finding that describes one of n workers.
+func (j *subscriberJudge) others(n int) string {
+	if n == 1 {
+		return ""
+	}
+	return fmt.Sprintf(" (%d of %d %ss are affected)", n, j.Running, j.noun())
+}
+
+// ending describes how w ended, and what to do about it.
+func (j *subscriberJudge) ending(w Worker) (text, advice string) {
+	age := Span(j.now.Sub(w.SeenAt))
+	switch w.Presence {
+	case Stopped:
+		return fmt.Sprintf("on %s, was shut down %s ago", w.Process(), age),
+			"Start one. If it runs only at times, set MayBeIdle. If it is no longer needed, use `ackafter retire`."
+	case Failed:
+		return fmt.Sprintf("on %s, failed %s ago: %s", w.Process(), age, plaintext.Short(w.Reason, 300)),
+			"Fix that error, and start it again. `ackafter check` examines the database and the broker."
+	}
+	return fmt.Sprintf("on %s, stopped responding %s ago without shutting down", w.Process(), age),
+		"Look for an out-of-memory kill, a panic or a failed node."
+}
+
+func (j *subscriberJudge) missingWorkers() {
+	if j.Unreported {
+		j.add(Note, Incomplete, "messages are handled by workers that send no heartbeats", "Upgrade them, and grant their role the table workers.")
+	}
+	if j.Unknown() || j.Running > 0 {
+		return
+	}
+	last := j.Workers[0]
+	if last.Presence != Stopped || !(j.Idle() || j.Paused() || j.now.Sub(last.SeenAt) < grace) {
+		text, advice := j.ending(last)
+		j.add(Critical, NoWorkers, fmt.Sprintf("no %s is running: the last one, %s", j.noun(), text), advice)
+	}
+}
+
+// crashes needs attention until every crashed worker is replaced, or if a replacement has crashed too.
+// Such a loop is critical while it continues and nothing is handled.
+func (j *subscriberJudge) crashes() {
+	crashed := filter(j.Workers, func(w Worker) bool { // the latest first
+		return (w.Presence == Lost || w.Presence == Failed) && j.now.Sub(w.SeenAt) < crashPeriod
+	})
+	if len(crashed) == 0 || j.Unreported || (len(crashed) == 1 && j.has(NoWorkers)) {
+		return
+	}
+	startedAfter := func(workers []Worker, crash Worker) []Worker {
+		return filter(workers, func(w Worker) bool { return w.StartedAt.After(crash.SeenAt) })
+	}
+	first := crashed[len(crashed)-1]
+	loop := len(startedAfter(crashed, first)) > 0
+	works := slices.ContainsFunc(startedAfter(j.Workers, first), func(w Worker) bool { return w.Handled > 0 }) || j.Rate > 0
+	level := Note
+	for i, w := range crashed {
+		if loop || len(startedAfter(j.Workers, w)) <= i {
+			level = Warning
+		}
+	}
+	if loop && !works && j.now.Sub(crashed[0].SeenAt) < 2*time.Minute {
+		level = Critical
+	}
+	text, advice := j.ending(crashed[0])
+	subject := "a " + j.noun()
+	if len(crashed) > 1 {
+		subject = fmt.Sprintf("%d %ss have crashed in %s: the latest", len(crashed), j.noun(), Span(crashPeriod))
+	}
+	j.add(level, WorkerLost, subject+", "+text, advice)
+}
+
+// isHung ignores a paused worker's earlier call, which it will not repeat for now.
+func isHung(w Worker) bool { return w.Hung != nil && (w.Longest != nil || !w.Obeying("")) }
+
+func (j *subscriberJudge) hungHandlers() {
+	hung := filter(j.alive(), isHung)
+	if len(hung) == 0 {
+		return
+	}
+	call := "handler"
+	if j.IsDestination() {
+		call = "publisher"
+	}
+	worst := slices.MaxFunc(hung, func(a, b Worker) int { return cmp.Compare(a.Hung.Seconds, b.Hung.Seconds) })
+	text := fmt.Sprintf("a %s is hung on %s: a call for %.100q has not returned within %s",
+		call, worst.Process(), worst.Hung.MessageID, Span(seconds(worst.Hung.Seconds)))
+	j.add(Critical, HandlerHung, text+j.others(len(hung)), "Check what it calls. `kill -QUIT` prints the stacks and ends the process.")
+}
+
+func isBlocked(w Worker) bool {
+	switch consumer.State(w.State) {
+	case consumer.Stalled:
+		return !isHung(w)
+	case consumer.Starting:
+		return w.Reason != "" && seconds(w.StateSeconds) >= grace
+	case consumer.Paused:
+		return !w.Obeying("") && seconds(w.StateSeconds) >= grace
+	}
+	return false
+}
+
+func (j *subscriberJudge) blockedWorkers() {
+	if j.waitingRewind() {
+		return
+	}
+	if blocked := filter(j.alive(), isBlocked); len(blocked) > 0 {
+		level := Warning
+		if len(blocked) == j.Running {
+			level = Critical
+		}
+		w := blocked[0]
+		condition := w.State
+		if consumer.State(w.State) == consumer.Paused {
+			condition = "waiting" // an operator's pause has its own finding
+		}
+		text := fmt.Sprintf("the %s on %s has been %s for %s: %s", j.noun(), w.Process(), condition, Span(seconds(w.StateSeconds)), w.Reason)
+		j.add(level, WorkerBlocked, text+j.others(len(blocked)), "It continues by itself when that wait ends. If it does not, its log names the cause.")
+	} else if holding := filter(j.alive(), func(w Worker) bool { return w.Unstored > 0 }); len(holding) > 0 {
+		text := fmt.Sprintf("the worker on %s holds a message that it can neither process nor set aside", holding[0].Process())
+		j.add(Critical, WorkerBlocked, text, "Its log names the message and the cause.")
+	}
+}
