@@ -17,6 +17,7 @@ import (
 func (k *Keys) inOperation(ctx context.Context, s *submission, run func(context.Context) (Answer, error)) (answer Answer, err error) {
 	call := s.call
 	o := origin.OfRequest(call.Tenant, call.Operation, call.Key)
+	o.KeyLifetime = k.cfg.KeyLifetime
 	o.KeyExpires = time.Now().Add(k.cfg.KeyLifetime)
 	o.KeyStore = k.location
 	o.Content = string(s.hashes.request) + string(s.hashes.content) + string(s.hashes.fingerprint)

@@ -179,7 +179,7 @@ func (s *retrySession) run(ctx context.Context, f *consumer.Failure, apply func(
 			return err
 		}
 	}
-	_, err = s.conn.Run(s.handlerContext(ctx), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+	done, err := s.conn.Run(s.handlerContext(ctx), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
 		err := apply(ctx, tx, *f)
 		if txguard.AttemptOf(tx).Messages[0] != f.Message {
 			position = nil // Claim has recorded the real ID
@@ -201,6 +201,7 @@ func (s *retrySession) run(ctx context.Context, f *consumer.Failure, apply func(
 	if s.in.cfg.Timeline {
 		s.addTimeline(p, attempt.Messages, nil)
 	}
+	s.addStepUses(p, done.StepUses)
 	s.addLayoutGuard(p)
 	return s.sendCommit(ctx, p)
 }

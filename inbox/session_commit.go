@@ -32,6 +32,7 @@ func (s *session) commit(ctx context.Context, c *claim, done txguard.Result) err
 	if s.in.cfg.Timeline {
 		s.addTimeline(p, c.fresh(), done.Failures)
 	}
+	s.addStepUses(p, done.StepUses)
 	s.addLayoutGuard(p)
 	s.addCommit(p, done.MayHaveEnded)
 	ctx, cancel := s.commitContext(ctx, deferred)

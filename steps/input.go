@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"slices"
+	"time"
 
 	"github.com/ackafter/ackafter/internal/operation/origin"
 )
@@ -18,12 +19,15 @@ type input struct {
 	// request stands in for a missing Input in a request's handler. It is the request's operation ID,
 	// followed by its hashes. A row without an input hash stores it as the fingerprint.
 	request []byte
+	// requestLifetime is how long that request's idempotency key is kept.
+	requestLifetime time.Duration
 }
 
 // bindTo makes the content of a request the input of steps that have no other.
 func (in *input) bindTo(o origin.Origin) {
 	if o.Content != "" {
 		in.request = []byte(o.Operation + o.Content)
+		in.requestLifetime = o.KeyLifetime
 	}
 }
 
@@ -65,12 +69,31 @@ func (in input) fingerprint(inputHash []byte) []byte {
 	return sum[:]
 }
 
-func (in input) conflictsWith(r *row) bool {
-	if in.requestChanged(r) {
-		return true
+// mismatch returns an error that wraps ErrMismatch if r was started with a different input.
+func (in input) mismatch(r *row) error {
+	switch {
+	case in.keyReused(r):
+		return errKeyReused
+	case in.requestChanged(r):
+		return errRequestChanged
+	case in.hash == nil, r.inputHash == nil:
+		return nil
+	case bytes.Equal(in.hash, r.inputHash), bytes.Equal(in.fingerprint(r.inputHash), r.inputFingerprint):
+		return nil
 	}
-	return in.hash != nil && r.inputHash != nil &&
-		!bytes.Equal(in.hash, r.inputHash) && !bytes.Equal(in.fingerprint(r.inputHash), r.inputFingerprint)
+	return errInputChanged
+}
+
+// keyReused reports whether the step is scoped by the request's idempotency key, and has outlived that
+// key. The request that started it may have committed, so the current one is not known to be its retry.
+func (in input) keyReused(r *row) bool {
+	if in.request == nil || r.id.scopeID != string(in.request[:keyLength]) || r.startedAt.IsZero() {
+		return false
+	}
+	if !r.origin.Expires.IsZero() {
+		return r.now.After(r.origin.Expires)
+	}
+	return r.now.Sub(r.startedAt) > in.requestLifetime // the expiry is stored only in the key's own schema
 }
 
 func (in input) storeIn(r *row) {

@@ -14,9 +14,9 @@ type Option struct{ apply func(*step) error }
 
 // Input gives [Do] the values that the call depends on, such as amount and card. A hash of their JSON
 // is stored. With a different input, Do returns [ErrMismatch] if the step may have had an effect, and
-// otherwise starts it again with a new key. Without Input, only the content of a request is compared.
-// Pass several values
-// in one struct: if Input is given twice, only the last is compared, and a warning is logged.
+// otherwise starts it again with a new key. If the outcome is unknown, Do asks [Lookup] which is the
+// case. Without Input, only the content of a request is compared.
+// Pass several values in one struct: if Input is given twice, only the last is compared, and a warning is logged.
 //
 // The order of fields does not matter, provided that the table had the column input_fingerprint when
 // the step started. Adding, removing or renaming a field changes the input; see [Resolve].
@@ -44,6 +44,7 @@ func Input(v any) Option {
 //
 // find returns the result that the call would have returned, and reports a declined call as not found.
 // If the call is pending or find cannot tell, it must return an error; no call is made then.
+// It must find the call even if [Input] has changed since, so it must not filter by a value that can.
 // A nil find is no Lookup.
 func Lookup[T any](find func(ctx context.Context, key string) (result T, found bool, err error)) Option {
 	if find == nil {
@@ -120,7 +121,8 @@ func StrictRefusals() Option {
 
 // UUIDv4Keys makes [Do] format the step's keys as version 4 UUIDs, for providers that reject the
 // default, version 8, such as Circle and Coinbase. The keys are still derived from the scope and the
-// name. [Undo] needs no option, because a compensation's key has the version of the call's key.
+// name. A compensation's key has the version of the call's key.
+// With a [Lookup], pass it to Undo as well, so that it finds the call of a step whose row was deleted.
 //
 // It is safe to add to existing code: a step that may have had an effect keeps its key.
 func UUIDv4Keys() Option {

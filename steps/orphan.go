@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
@@ -22,12 +23,18 @@ type Orphan struct {
 	ScopeName, ScopeID, Step string
 	// State is "done", "started" (outcome unknown) or "undoing".
 	State string
+	// Tenant is that of the request that made the call, such as the customer whose payments a
+	// [Lookup] lists. StartedAt is when the call was first made or, once a compensation is sent, that.
+	Tenant    string
+	StartedAt time.Time
 }
 
 type orphansOnlyKey struct{}
 
 // UndoOrphans calls undo for each orphan that was started at least minAge ago, the newest first.
 // An orphan is left when a request of package idempotency rolls back and its client does not retry.
+// UndoOrphans skips a step unless all requests that have run it are known to have rolled back.
+// `ackafter steps orphans` also lists the others, such as the call of a retry that has returned early.
 //
 // undo calls [Undo] with its context or with Orphan.Scope, or does nothing to only list the orphans.
 // That Undo takes the idempotency key of every request that has used the step. It compensates only if
@@ -64,7 +71,7 @@ func (s *Store) UndoOrphans(ctx context.Context, minAge time.Duration, undo func
 	return errors.Join(append(errs, ctx.Err())...)
 }
 
-// orphanSQL returns the condition that the step r is an orphan whose users are all known.
+// orphanSQL returns the condition that the step r is an orphan that may be compensated.
 func (t *table) orphanSQL(ctx context.Context) (string, error) {
 	catalog, err := pgtx.ReadCatalog(ctx, t.pool, t.schema, steprow.Tables()...)
 	switch {
@@ -76,7 +83,7 @@ func (t *table) orphanSQL(ctx context.Context) (string, error) {
 		return "", errors.New("row-level security may hide committed requests in api_idempotency: use a role that bypasses it")
 	}
 	sql := steprow.SQL{Schema: pgx.Identifier{t.schema}.Sanitize(), Catalog: catalog}
-	return sql.Orphan() + " and " + sql.UsersKnown(), catalog.Check(pgtx.IdempotencyGrants)
+	return sql.RolledBack(), catalog.Check(pgtx.IdempotencyGrants)
 }
 
 func (t *table) orphans(ctx context.Context, minAge time.Duration) ([]Orphan, error) {
@@ -87,10 +94,10 @@ func (t *table) orphans(ctx context.Context, minAge time.Duration) ([]Orphan, er
 	if err != nil {
 		return nil, err
 	}
-	rows, _ := t.pool.Query(ctx, `select scope, scope_id, step, state::text from `+t.name+` r
+	rows, _ := t.pool.Query(ctx, `select scope, scope_id, step, state::text, origin_tenant, started_at from `+t.name+` r
 where (state = 'undoing' or started_at <= now() - $1::float8 * interval '1 second') and `+isOrphan+` order by started_at desc`, minAge.Seconds())
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (o Orphan, err error) {
-		err = row.Scan(&o.ScopeName, &o.ScopeID, &o.Step, &o.State)
+		err = row.Scan(&o.ScopeName, &o.ScopeID, &o.Step, &o.State, &o.Tenant, (*zeronull.Timestamptz)(&o.StartedAt))
 		return o, err
 	})
 }
@@ -116,7 +123,7 @@ func (s *step) cancelOrphan(ctx context.Context, r *row) error {
 }
 
 // claimRequests inserts the keys of the requests that rely on r, as their handlers do, and then
-// verifies that r is an orphan. The keys are marked as failed, so they do not count as committed.
+// verifies that r is an orphan. The keys are marked as failed without a status, so they do not count as committed.
 func (t *table) claimRequests(ctx context.Context, tx pgx.Tx, r *row) error {
 	isOrphan, err := t.orphanSQL(ctx)
 	if err != nil {

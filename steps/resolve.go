@@ -22,6 +22,9 @@ var errNoSuchStep = errors.New("there is no such step")
 // An empty result means that there is no effect, or that it has been compensated. A step that is
 // started or refused is then called again with a new key, and one that is undoing becomes undone.
 //
+// Resolve also ends the report of an orphan whose work has committed without it. Give the call's result
+// if the effect is to stay. Give none if it has been compensated: the step is then undone.
+//
 // Resolve returns [ErrInProgress] if it would permit a call while an earlier one may still take
 // effect. It does not permit repeating a call that is recorded as successful; see [Reset].
 func Resolve(ctx context.Context, scope Scope, name string, result json.RawMessage) error {
@@ -56,6 +59,9 @@ func (s *step) resolveWithResult(ctx context.Context, r *row, result []byte) err
 		r.lastError = compensationDueWithKey + r.nextUndoKey()
 		return s.table.save(ctx, r, undoing)
 	case r.state == done:
+		if err := s.recordUse(ctx, r); err != nil {
+			return err
+		}
 		input{}.storeIn(r)
 	}
 	return s.saveResult(ctx, r, result)
@@ -64,6 +70,10 @@ func (s *step) resolveWithResult(ctx context.Context, r *row, result []byte) err
 func (s *step) resolveNoEffect(ctx context.Context, r *row) error {
 	switch {
 	case r.state == refused:
+	case r.state == done && r.awaited == done:
+		return s.table.save(ctx, r, undone)
+	case r.state == undone && r.awaited == undone:
+		return s.recordUse(ctx, r)
 	case !r.unfinished():
 		return r.finishedError()
 	case r.result == nil && r.inFlight():

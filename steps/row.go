@@ -50,11 +50,16 @@ type row struct {
 	// time at which a call can take effect. Once a compensation is sent, both describe the compensation.
 	startedAt, busyUntil time.Time
 
+	// awaited is the state, done or undone, with which no handler has committed yet, or else empty.
+	// newlyAwaited makes the next save set it. Both are kept in step_uses; see steprow.Use.
+	awaited, newlyAwaited state
+
 	// The remaining fields are not stored.
 	now          time.Time // when the row was loaded, by the database's clock, which all workers share
 	loadedAt     time.Time // the same moment by the local clock
 	callDeadline time.Time // by the local clock
 	unconfirmed  bool      // the row was only read, and a synchronous standby may not have it yet
+	hasUses      bool      // the table step_uses is available
 }
 
 func (r *row) inFlight() bool      { return r.now.Before(r.busyUntil) }

@@ -55,5 +55,6 @@ func (sc Scope) runAlone(ctx context.Context, kind operation.Kind, s *step, f fu
 		return err
 	}
 	defer release()
+	s.inTx = s.table.sharesDatabase(ctx)
 	return f(ctx, s)
 }

@@ -17,6 +17,7 @@ type step struct {
 	warnings *warnLimiter
 	claims   []*fence.Claim // that Undo verifies; see Scope.claims
 	user     steprow.User   // the message or request that calls Do
+	inTx     bool           // the caller is a handler whose transaction can record a use
 	called   bool           // Do has called the provider
 
 	// Set by options.

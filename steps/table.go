@@ -15,6 +15,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/origin"
+	"github.com/ackafter/ackafter/internal/postgres/optional"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/rowsecurity"
@@ -33,6 +34,10 @@ type table struct {
 	timeout, retention time.Duration
 	log                *slog.Logger
 
+	address string           // see addressOf
+	uses    *optional.Switch // the table step_uses
+	sweptAt atomic.Int64     // in Unix nanoseconds
+
 	checked        atomic.Bool
 	filtered       atomic.Bool // row-level security applies to the role
 	hasOrigin      atomic.Bool // the optional column operation_id and those named origin_* exist
@@ -43,8 +48,11 @@ type table struct {
 func newTable(pool *pgxpool.Pool, cfg Config) *table {
 	return &table{pool: pool, schema: cfg.Schema, name: pgx.Identifier{cfg.Schema, "steps"}.Sanitize(),
 		location: origin.Location(pool.Config().ConnConfig.Database, cfg.Schema),
-		timeout:  cfg.DatabaseTimeout, retention: cfg.Retention, log: cfg.Logger}
+		timeout:  cfg.DatabaseTimeout, retention: cfg.Retention, log: cfg.Logger,
+		address: addressOf(pool), uses: optional.NewSwitch(cfg.Schema, "recording which steps have committed", pgtx.StepUsesGrants)}
 }
+
+func (t *table) sql() steprow.SQL { return steprow.SQL{Schema: pgx.Identifier{t.schema}.Sanitize()} }
 
 func (t *table) check(ctx context.Context) (err error) {
 	defer func() { t.checked.Store(err == nil) }()
@@ -62,7 +70,11 @@ func (t *table) check(ctx context.Context) (err error) {
 	if catalog.Filtered("steps") {
 		t.log.WarnContext(ctx, "row-level security applies to steps: Do and Undo fail unless a policy lets this role select, insert and update the step")
 	}
-	return catalog.Check(pgtx.StepsGrants)
+	if err := catalog.Check(pgtx.StepsGrants); err != nil {
+		return err
+	}
+	_, err = t.uses.On(ctx, t.pool, t.log) // logs its warning at startup
+	return err
 }
 
 // update loads a row and passes it to f, which may save it. After a version conflict it starts over.
@@ -88,12 +100,20 @@ func (t *table) update(ctx context.Context, id rowID, f func(r *row) error) (row
 }
 
 func (t *table) load(ctx context.Context, id rowID) (r row, err error) {
+	timeoutCtx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
 	if !t.checked.Load() {
-		timeoutCtx, cancel := context.WithTimeout(ctx, t.timeout)
-		defer cancel()
 		if err := t.check(timeoutCtx); err != nil {
 			return r, databaseError(ctx, err)
 		}
+	}
+	r.hasUses, err = t.uses.On(timeoutCtx, t.pool, t.log)
+	if err != nil {
+		return r, databaseError(ctx, err)
+	}
+	awaited := "''"
+	if r.hasUses {
+		awaited = "coalesce(" + t.sql().Awaited() + ", '')"
 	}
 	fingerprint := "null::bytea"
 	if t.hasFingerprint.Load() {
@@ -109,12 +129,12 @@ func (t *table) load(ctx context.Context, id rowID) (r row, err error) {
 	}
 	err = t.queryRow(ctx, id, `select now(), coalesce(state::text, 'unsent'), coalesce(call_key, $4::text), coalesce(error, ''),
 	input_hash, `+fingerprint+`, result, coalesce(revision, 0), started_at, busy_until,
-	revision is not null and current_setting('synchronous_standby_names') <> '', `+originColumns+`, `+users+`
-from (select) one left join `+t.name+` on scope = $1::text and scope_id = $2::text and step = $3::text`,
+	revision is not null and current_setting('synchronous_standby_names') <> '', `+originColumns+`, `+users+`, `+awaited+`
+from (select) one left join `+t.name+` r on scope = $1::text and scope_id = $2::text and step = $3::text`,
 		[]any{firstKey(id)},
 		&r.now, &r.state, &r.key, &r.lastError, &r.inputHash, &r.inputFingerprint, &r.result, &r.revision,
 		(*zeronull.Timestamptz)(&r.startedAt), (*zeronull.Timestamptz)(&r.busyUntil), &r.unconfirmed,
-		&r.origin.Name, &r.origin.ID, &r.origin.Tenant, (*zeronull.Timestamptz)(&r.origin.Expires), &r.users)
+		&r.origin.Name, &r.origin.ID, &r.origin.Tenant, (*zeronull.Timestamptz)(&r.origin.Expires), &r.users, &r.awaited)
 	r.id = id
 	r.loadedAt = time.Now()
 	return r, err
@@ -158,10 +178,19 @@ func (t *table) save(ctx context.Context, r *row, next state) error {
 		columns += ", used_by"
 		values += fmt.Sprintf(", $%d::text::jsonb", 3+len(args))
 	}
-	return t.queryRow(ctx, r.id, `insert into `+t.name+` as s (scope, scope_id, step, `+columns+`)
-values ($1::text, $2::text, $3::text, `+values+`)
-on conflict (scope, scope_id, step) do update set (`+columns+`) = (`+values+`) where s.revision = $9::bigint
-returning revision, `+pgtx.DurableSQL, args, &r.revision, nil)
+	sql := `insert into ` + t.name + ` as s (scope, scope_id, step, ` + columns + `)
+values ($1::text, $2::text, $3::text, ` + values + `)
+on conflict (scope, scope_id, step) do update set (` + columns + `) = (` + values + `) where s.revision = $9::bigint
+returning revision, ` + pgtx.DurableSQL
+	if r.newlyAwaited != "" && r.hasUses {
+		sql = `with saved as (` + sql + `),
+awaited as (insert into ` + t.sql().Schema + `.step_uses (scope, scope_id, step, call_key, state, committed)
+	select $1::text, $2::text, $3::text, $5::text, '` + string(r.newlyAwaited) + `', false from saved)
+table saved`
+		r.awaited = r.newlyAwaited
+		r.newlyAwaited = ""
+	}
+	return t.queryRow(ctx, r.id, sql, args, &r.revision, nil)
 }
 
 // saveUsers commits r.users, to which added was added, or returns errVersionConflict. A finished step
@@ -190,11 +219,25 @@ func encodeUsers(users []steprow.User) string {
 
 // queryRow runs a statement whose first three parameters are id. No row means a version conflict.
 func (t *table) queryRow(ctx context.Context, id rowID, sql string, args []any, dest ...any) error {
+	args = append([]any{id.scope, id.scopeID, id.step}, args...)
+	return t.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) error {
+		return conn.QueryRow(ctx, sql, args...).Scan(dest...)
+	})
+}
+
+func (t *table) exec(ctx context.Context, sql string, args ...any) error {
+	return t.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) error {
+		_, err := conn.Exec(ctx, sql, args...)
+		return err
+	})
+}
+
+// withConn runs one statement, and classifies its error.
+func (t *table) withConn(ctx context.Context, run func(context.Context, *pgxpool.Conn) error) error {
 	timeoutCtx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	args = append([]any{id.scope, id.scopeID, id.step}, args...)
 	err := pgtx.WithConn(timeoutCtx, t.pool, func(conn *pgxpool.Conn) error {
-		err := conn.QueryRow(timeoutCtx, sql, args...).Scan(dest...)
+		err := run(timeoutCtx, conn)
 		// This pool always receives the standby warning. pgtx.CheckCommit would also reject a commit
 		// just before a shutdown, which would leave a step started although no call was made.
 		if err == nil && pgtx.Unreplicated(conn) {
@@ -205,6 +248,7 @@ func (t *table) queryRow(ctx context.Context, id rowID, sql string, args []any, 
 	if errors.Is(err, pgx.ErrNoRows) || pgerr.Is(err, pgerr.SerializationFailure) {
 		return errVersionConflict
 	}
+	t.uses.Observe(err)
 	if pgerr.Is(err, pgerr.UndefinedColumn) { // the optional migration was rolled back
 		t.checked.Store(false)
 	}

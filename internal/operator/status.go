@@ -94,13 +94,14 @@ from %s.steps where finished_at is null
 	and ((busy_until < now()) is not false or error !~ '^compensation (due|sent with the key [^:]*)$') order by started_at`)
 }
 
-// Orphans reports the steps of requests that have not committed. No broker redelivers those.
+// Orphans reports the calls and compensations that no committed message or request is known to have used.
 func Orphans(ctx context.Context, pool *pgxpool.Pool, schema string) (Report, error) {
 	r := Report{
-		Title: "Completed calls whose request has not committed", None: "No completed call is left without its request. `ackafter steps` lists the unfinished ones, including refunds.",
-		Advice: "The provider has acted, but the request was rolled back or is still running. A retry with the same idempotency key " +
-			"reuses the result. If the client has given up, run `ackafter steps orphans --undo` or call Store.UndoOrphans. " +
-			"Both skip a call whose users are not known: check in your own tables whether another request has committed it.",
+		Title: "Completed calls whose work has not committed", None: "No completed call is left without its request or message. `ackafter steps` lists the unfinished ones, including refunds.",
+		Advice: "The provider has acted, but the work was rolled back, is still running, or has committed without the step. " +
+			"The state undone marks a compensation. If users_known is true and the client has given up, run `ackafter steps orphans --undo` " +
+			"or call Store.UndoOrphans. Otherwise compare your own tables with the provider, correct either, and run `ackafter steps resolve`: " +
+			"with --result if the call's effect stays, or with --no-effect if it is compensated.",
 	}
 	if err := migrations.CheckFeature(ctx, pool, schema, "steps_origin"); err != nil {
 		return r, err
@@ -117,8 +118,8 @@ func Orphans(ctx context.Context, pool *pgxpool.Pool, schema string) (Report, er
 	}
 	sql := steprow.SQL{Schema: "%s", Catalog: catalog}
 	return r.read(ctx, pool, schema, "steps_origin", `select origin_id as key, origin_name as operation, origin_tenant as tenant,
-	scope, scope_id as id, step, call_key, finished_at as completed, `+sql.UsersKnown()+` as users_known
-from %s.steps r where state = 'done' and `+sql.Orphan()+` order by finished_at`)
+	scope, scope_id as id, step, call_key, finished_at as completed, `+sql.RolledBack()+` is true as users_known, state::text
+from %s.steps r where finished_at is not null and `+sql.Orphan()+` order by finished_at`)
 }
 
 // Retention reports the recorded retention periods.

@@ -1,4 +1,5 @@
 // Package saga runs a three-step saga from messages and requests under seeded random faults: lost
-// responses, SDK retries, rollbacks, operator actions, retention and SIGKILL. It then compares the
-// provider's ledger with the committed orders. SAGA_SEED selects other faults.
+// responses, SDK retries, rollbacks, retries that take another branch, stored error responses, operator
+// actions, retention and SIGKILL. It then compares the provider's ledger with the committed orders.
+// SAGA_SEED selects other faults.
 package saga

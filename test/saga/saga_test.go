@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -178,7 +179,7 @@ func (r *run) submit(ctx context.Context, order int) {
 		response, err := http.DefaultClient.Do(request)
 		if err == nil {
 			_ = response.Body.Close()
-			if response.StatusCode == http.StatusOK {
+			if response.StatusCode == http.StatusOK || response.StatusCode == http.StatusPaymentRequired {
 				return
 			}
 		}
@@ -233,6 +234,7 @@ func (r *run) audit(orders int) map[string]int {
 	for _, row := range orphans.Rows {
 		visible[effect{r.orderOf[row[4].(string)], row[5].(string)}] = true
 	}
+	orphaned := maps.Clone(visible)
 	r.db.MustExec(r.t, `update %s.steps set busy_until = now() - interval '1 hour'`)
 	open, err := operator.Steps(r.t.Context(), r.db.Pool, r.db.Schema)
 	require.NoError(r.t, err)
@@ -253,7 +255,7 @@ func (r *run) audit(orders int) map[string]int {
 				outcome = "committed"
 			case !shipped && calls == 0 && compensations == 0:
 				outcome = "no effect"
-			case !shipped && calls == 1 && compensations == 1:
+			case !shipped && calls == 1 && compensations == 1 && !orphaned[effect{order, action}]:
 				outcome = "compensated"
 			case !shipped && calls == 1 && compensations == 0 && listed:
 				outcome = "visible"

@@ -118,6 +118,14 @@ func (s *shop) handle(ctx context.Context, tx pgx.Tx, order string) (err error) 
 	if scopedByOrder(number) {
 		scope = s.store.Of("orders", order)
 	}
+	var decided bool
+	err = tx.QueryRow(ctx, `select exists (select from `+s.Schema+`.orders where id = $1)`, number).Scan(&decided)
+	if err != nil || decided {
+		return err
+	}
+	if s.oneIn(8) { // the order has expired, whatever earlier attempts have done
+		return s.decide(ctx, tx, number, false)
+	}
 	for _, action := range actions {
 		_, err = steps.Do(ctx, scope, action, func(ctx context.Context, key string) (string, error) {
 			return order, s.call(ctx, order, action, key)
@@ -141,8 +149,24 @@ func (s *shop) handle(ctx context.Context, tx pgx.Tx, order string) (err error) 
 	if s.oneIn(3) {
 		return consumer.Permanent(errBug)
 	}
-	_, err = tx.Exec(ctx, `insert into `+s.Schema+`.orders values ($1, $2) on conflict do nothing`, number, shipped)
+	return s.decide(ctx, tx, number, shipped)
+}
+
+func (s *shop) decide(ctx context.Context, tx pgx.Tx, order int, shipped bool) error {
+	_, err := tx.Exec(ctx, `insert into `+s.Schema+`.orders values ($1, $2)`, order, shipped)
 	return err
+}
+
+// serve sometimes stores an error response: 402 with the handler's changes, and 410 without them.
+func (s *shop) serve(tx pgx.Tx, w http.ResponseWriter, r *http.Request) {
+	switch err := s.handle(r.Context(), tx, r.FormValue("order")); {
+	case err != nil && s.oneIn(6):
+		w.WriteHeader(http.StatusGone)
+	case err != nil:
+		w.WriteHeader(http.StatusInternalServerError)
+	case s.oneIn(2):
+		w.WriteHeader(http.StatusPaymentRequired)
+	}
 }
 
 // work serves requests on the inherited listener and consumes all messages, until the test is gone.
@@ -160,18 +184,17 @@ func work(cfg settings) error {
 	}
 	s, shopErr := newShop(pool, cfg)
 	in, inboxErr := inbox.NewWithConfig(pool, inbox.Config{Schema: cfg.Schema})
-	keys, keysErr := idempotency.New(pool, idempotency.Config{Schema: cfg.Schema, Tenant: func(*http.Request) string { return "alice" }})
+	keys, keysErr := idempotency.New(pool, idempotency.Config{
+		Schema: cfg.Schema,
+		Tenant: func(*http.Request) string { return "alice" },
+		Commit: func(status int) bool { return status == http.StatusPaymentRequired },
+		Keep:   func(status int) bool { return status == http.StatusGone },
+	})
 	listener, listenErr := net.FileListener(os.NewFile(3, "listener"))
 	if err := errors.Join(shopErr, inboxErr, keysErr, listenErr); err != nil {
 		return err
 	}
-	go func() {
-		_ = http.Serve(listener, keys.Handle("order", func(tx pgx.Tx, w http.ResponseWriter, r *http.Request) {
-			if err := s.handle(r.Context(), tx, r.FormValue("order")); err != nil {
-				w.WriteHeader(http.StatusInternalServerError)
-			}
-		}))
-	}()
+	go func() { _ = http.Serve(listener, keys.Handle("order", s.serve)) }()
 	broker := memory.New()
 	for order := range cfg.Orders {
 		if isMessage(order) {

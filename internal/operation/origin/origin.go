@@ -23,10 +23,11 @@ type Origin struct {
 	ID   string // the message ID, or the idempotency key
 
 	// These are set only for a request.
-	Tenant     string
-	KeyExpires time.Time
-	KeyStore   string // the database and schema that hold the key; see Location
-	Content    string // concatenated SHA-256 hashes, of which a retry of the request shares at least one
+	Tenant      string
+	KeyLifetime time.Duration
+	KeyExpires  time.Time
+	KeyStore    string // the database and schema that hold the key; see Location
+	Content     string // concatenated SHA-256 hashes, of which a retry of the request shares at least one
 }
 
 // Location names a schema of a database, for Origin.KeyStore. It omits the server, which two pools

@@ -27,7 +27,9 @@ var (
 
 	IdempotencyGrants = Grants{"api_idempotency": upsert}
 
-	StepsGrants = Grants{"steps": upsert}
+	StepsGrants        = Grants{"steps": upsert}
+	StepUsesGrants     = Grants{"step_uses": "select, insert, delete"}
+	ViewStepUsesGrants = Grants{"step_uses": "select"}
 
 	OutboxWriterGrants = Grants{"outbox": "insert"}
 	ScheduleGrants     = Grants{"outbox_scheduled": "insert"}
@@ -127,6 +129,7 @@ func serviceComponents() []Component {
 		{
 			Name:     "steps",
 			Required: []Grants{StepsGrants},
+			Optional: map[string]Grants{"recording which steps have committed": StepUsesGrants},
 		},
 		{
 			Name:     "outbox-writer",
@@ -165,6 +168,7 @@ func maintenanceComponents() []Component {
 			Name:     "retention",
 			Required: []Grants{CleanerGrants},
 			Optional: map[string]Grants{
+				"keeping orphans":           ViewStepUsesGrants,
 				"cleaning the timeline":     CleanTimelineGrants,
 				"recording changed periods": HistoryGrants,
 			},
@@ -173,6 +177,7 @@ func maintenanceComponents() []Component {
 			Name:     "viewer",
 			Required: []Grants{ViewerGrants},
 			Optional: map[string]Grants{
+				"listing orphans":          ViewStepUsesGrants,
 				"listing rewinds":          ViewRewindsGrants,
 				"showing workers":          ViewWorkersGrants,
 				"showing skipped versions": ViewVersionsGrants,

@@ -38,10 +38,11 @@ func (tr *Tracer) IsolateSteps() (*pgxpool.Pool, string, error) {
 	}
 	tr.pools = append(tr.pools, pool)
 	schema := tr.Run.Schema + stepsSuffix
-	// Copying two tables is much faster than applying all migrations for each run.
+	// Copying three tables is much faster than applying all migrations for each run.
 	_, err = pool.Exec(ctx, fmt.Sprintf(`select pg_advisory_xact_lock(hashtext('%[1]s'));
 create schema if not exists %[1]s;
 create table if not exists %[1]s.features as table %[2]s.features;
+create table if not exists %[1]s.step_uses (like %[2]s.step_uses including all);
 create table if not exists %[1]s.steps (like %[2]s.steps including all)`, schema, tr.Run.db.Schema))
 	return pool, schema, err
 }

@@ -1,5 +1,5 @@
-// Package steprow defines which messages and requests a row of the table steps belongs to. Packages
-// steps, failures and retention and the operator tools all use this definition.
+// Package steprow defines which messages and requests a row of the table steps belongs to, and whether
+// their work has committed. Packages steps, failures and retention and the operator tools all use it.
 //
 // A step belongs to its origin, which made the last call, and to everything in the column used_by.
 // It also belongs to any message whose ID is the ID of its scope, because the other two are optional.
@@ -29,7 +29,7 @@ type User struct {
 }
 
 // Tables lists the tables that the catalog of an [SQL] must describe.
-func Tables() []string { return []string{"steps", "api_idempotency"} }
+func Tables() []string { return []string{"steps", "step_uses", "api_idempotency", "failed_messages"} }
 
 // SQL builds queries for the columns that exist. Its conditions refer to a step by the alias r.
 type SQL struct {
@@ -39,6 +39,8 @@ type SQL struct {
 
 func (s SQL) hasOrigins() bool { return s.Catalog.HasColumn("steps", "origin_id") }
 func (s SQL) hasUsers() bool   { return s.Catalog.HasColumn("steps", "used_by") }
+
+func (s SQL) hasRolledBack() bool { return s.Catalog.HasColumn("api_idempotency", "rolled_back") }
 
 // OfMessage returns a query for the steps of a message, given as two SQL expressions.
 func (s SQL) OfMessage(subscriber, id string) string {
@@ -72,30 +74,4 @@ func (s SQL) HasMessageIn(table string) string {
 		or (u.many and exists (select from %[1]s)))`
 	}
 	return "(" + fmt.Sprintf(sql, s.Schema+"."+table) + ")"
-}
-
-// Orphan returns the condition that the step may have an effect, and that only requests rely on it,
-// none of which has committed. It is false if the role cannot see every committed request.
-func (s SQL) Orphan() string {
-	if !s.hasOrigins() || !s.Catalog.Can("select", "api_idempotency") || s.Catalog.Filtered("api_idempotency") {
-		return "false"
-	}
-	const uncommitted = `%[2]s > now() and not exists (select from %[1]s.api_idempotency k
-	where (k.tenant_id, k.operation, k.idempotency_key) = (%[3]s) and k.state <> 'failed')`
-	sql := `r.state in ('done', 'started', 'undoing') and ` +
-		fmt.Sprintf(uncommitted, s.Schema, "r.origin_expires_at", "r.origin_tenant, r.origin_name, r.origin_id")
-	if s.hasUsers() {
-		sql += ` and not exists (select from jsonb_to_recordset(r.used_by) u (name text, id text, tenant text, expires timestamptz, idle bool)
-	where u.idle is not true and (` + fmt.Sprintf(uncommitted, s.Schema, "u.expires", "u.tenant, u.name, u.id") + `) is not true)`
-	}
-	return "(" + sql + ")"
-}
-
-// UsersKnown returns the condition that no request can have used the step without being recorded.
-func (s SQL) UsersKnown() string {
-	const ownScope = `(r.scope = 'request/' || r.origin_name and r.scope_id = r.operation_id::text)`
-	if s.hasUsers() {
-		return `(r.used_by is not null or ` + ownScope + `)`
-	}
-	return ownScope
 }

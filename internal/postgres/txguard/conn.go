@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
 	"github.com/ackafter/ackafter/internal/recovery"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
@@ -100,6 +101,7 @@ type Result struct {
 
 	Failures []consumer.Failure // messages of the batch to set aside before the commit
 	Deferred *Deferred          // statements to send with the commit, or nil
+	StepUses []steprow.Use      // to insert before the commit
 }
 
 // Run calls handle with a guarded view of the open transaction. It returns an error if handle
@@ -126,7 +128,7 @@ func (c *Conn) Run(ctx context.Context, a Attempt, handle func(context.Context, 
 	if err != nil {
 		return Result{Held: c.Held() && !c.PgConn().IsBusy(), Used: used}, err
 	}
-	return Result{Held: true, Used: used, MayHaveEnded: g.mayHaveEndedTx(), Failures: g.failures, Deferred: g.deferred}, nil
+	return Result{Held: true, Used: used, MayHaveEnded: g.mayHaveEndedTx(), Failures: g.failures, Deferred: g.deferred, StepUses: g.committedUses()}, nil
 }
 
 // check ends g and combines the handler's error with the state in which it left the transaction.

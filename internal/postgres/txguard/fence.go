@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/fence"
@@ -15,6 +16,7 @@ import (
 type fencedTx struct {
 	claim   fence.Claim
 	guard   *guard
+	pool    *pgxpool.Pool
 	schema  string
 	timeout time.Duration
 	attempt Attempt // protected by guard.mu
@@ -23,6 +25,7 @@ type fencedTx struct {
 // begin returns the handler's context.
 func (f *fencedTx) begin(ctx context.Context, g *guard, cfg Config, a Attempt) context.Context {
 	f.guard = g
+	f.pool = cfg.Pool
 	f.schema = cfg.Schema
 	f.timeout = cfg.CleanupTimeout
 	f.attempt = a

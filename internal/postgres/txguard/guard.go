@@ -49,6 +49,7 @@ type guard struct {
 
 	used     bool               // the current scope has run or queued a statement
 	failures []consumer.Failure // messages to set aside in this transaction
+	stepUses []stepUse
 }
 
 // newTx allocates in chunks, to avoid an allocation per message.

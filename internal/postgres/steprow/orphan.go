@@ -1,0 +1,72 @@
+package steprow
+
+import "fmt"
+
+// Orphan returns the condition that the step has an effect that no committed work is known to rely on.
+// It selects steps for an operator. Only [SQL.RolledBack] justifies a compensation.
+func (s SQL) Orphan() string {
+	// Earlier releases record no uses, so their steps are judged by the keys of their requests.
+	committed := `k.state <> 'failed'`
+	if s.hasRolledBack() {
+		committed += ` or not k.rolled_back`
+	}
+	return "(" + s.unused() + " or " + s.onlyRequestsWithout(committed) + ")"
+}
+
+// Unused returns the FROM and WHERE clauses for the orphans that step_uses shows. Unlike
+// [SQL.Orphan], they do not scan the table steps. The role must be able to read step_uses.
+func (s SQL) Unused() string {
+	return `from (select distinct scope, scope_id, step from ` + s.Schema + `.step_uses where not committed) awaiting,
+	lateral (select * from ` + s.Schema + `.steps r
+		where (r.scope, r.scope_id, r.step) = (awaiting.scope, awaiting.scope_id, awaiting.step) offset 0) r
+where ` + s.unused()
+}
+
+// unused leaves out the steps of a message that is set aside, because its retry may still use them.
+func (s SQL) unused() string {
+	if !s.Catalog.Can("select", "step_uses") {
+		return "false"
+	}
+	sql := `r.state::text = ` + s.Awaited()
+	if s.Catalog.Can("select", "failed_messages") {
+		sql += ` and not ` + s.HasMessageIn("failed_messages")
+	}
+	return "(" + sql + ")"
+}
+
+// RolledBack returns the condition that the step may have an effect, that only requests rely on it,
+// and that each is known not to have committed. The status of a stored response does not show that.
+func (s SQL) RolledBack() string {
+	mayHaveCommitted := `(k.state, k.status_code) <> ('failed', 0)` // UndoOrphans holds a key with such a row
+	if s.hasRolledBack() {
+		mayHaveCommitted += ` and k.rolled_back is not true`
+	}
+	return "(" + s.onlyRequestsWithout(mayHaveCommitted) + " and " + s.usersKnown() + ")"
+}
+
+// onlyRequestsWithout returns the condition that the step may have an effect, and that only requests
+// rely on it, none of which has a key k that meets condition. It is false if the role cannot see every key.
+func (s SQL) onlyRequestsWithout(condition string) string {
+	if !s.hasOrigins() || !s.Catalog.Can("select", "api_idempotency") || s.Catalog.Filtered("api_idempotency") {
+		return "false"
+	}
+	uncommitted := func(expires, key string) string {
+		return fmt.Sprintf(`%s > now() and not exists (select from %s.api_idempotency k
+	where (k.tenant_id, k.operation, k.idempotency_key) = (%s) and (%s))`, expires, s.Schema, key, condition)
+	}
+	sql := `r.state in ('done', 'started', 'undoing') and ` + uncommitted("r.origin_expires_at", "r.origin_tenant, r.origin_name, r.origin_id")
+	if s.hasUsers() {
+		sql += ` and not exists (select from jsonb_to_recordset(r.used_by) u (name text, id text, tenant text, expires timestamptz, idle bool)
+	where u.idle is not true and (` + uncommitted("u.expires", "u.tenant, u.name, u.id") + `) is not true)`
+	}
+	return "(" + sql + ")"
+}
+
+// usersKnown returns the condition that no request can have used the step without being recorded.
+func (s SQL) usersKnown() string {
+	const ownScope = `(r.scope = 'request/' || r.origin_name and r.scope_id = r.operation_id::text)`
+	if s.hasUsers() {
+		return `(r.used_by is not null or ` + ownScope + `)`
+	}
+	return ownScope
+}

@@ -1,0 +1,63 @@
+package steprow
+
+import (
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Use says that a handler has received an outcome of a step.
+//
+// Before a handler makes a call or sends a compensation, package steps commits a row to step_uses that
+// awaits a use. The use is inserted in the handler's own transaction. An awaiting row without a use
+// therefore shows that no work has committed with the outcome, unless a worker of an earlier release
+// has committed it. That is enough to report the step, but not to compensate it.
+type Use struct {
+	Schema string // of the step
+	Key    string // of the step's call
+	State  string // "done" or "undone"
+}
+
+// Statement is SQL with its arguments, which suit both pgx and package pipeline.
+type Statement struct {
+	SQL  string
+	Args []any
+}
+
+// InsertUses returns the statements that record uses, one for each schema.
+func InsertUses(uses []Use) (statements []Statement) {
+	var schemas []string
+	for _, u := range uses {
+		if !slices.Contains(schemas, u.Schema) {
+			schemas = append(schemas, u.Schema)
+		}
+	}
+	for _, schema := range schemas {
+		var keys, states []string
+		for _, u := range uses {
+			if u.Schema == schema {
+				keys = append(keys, u.Key)
+				states = append(states, u.State)
+			}
+		}
+		sql := `insert into ` + pgx.Identifier{schema, "step_uses"}.Sanitize() + ` (call_key, state, committed)
+select pg_catalog.unnest($1::text[]), pg_catalog.unnest($2::text[]), true`
+		statements = append(statements, Statement{sql, []any{keys, states}})
+	}
+	return statements
+}
+
+// Awaited returns an expression for the state of the step r whose use has not committed, or null.
+func (s SQL) Awaited() string {
+	return `(select u.state from ` + s.Schema + `.step_uses u where u.call_key = r.call_key collate "C"
+	group by u.state having not bool_or(u.committed) order by u.state desc limit 1)`
+}
+
+// SweepUses returns a statement that deletes each use with the rows that await it, and the rows that
+// await an outcome which their step has not had. Only running work and orphans remain.
+func (s SQL) SweepUses() string {
+	return `delete from ` + s.Schema + `.step_uses u
+where (u.call_key, u.state) in (select call_key, state from ` + s.Schema + `.step_uses where committed)
+	or not exists (select from ` + s.Schema + `.steps r where (r.scope, r.scope_id, r.step) = (u.scope, u.scope_id, u.step)
+		and r.call_key = u.call_key and (r.state::text = u.state or r.finished_at is null) offset 0)`
+}

@@ -1,0 +1,66 @@
+package steps
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
+	"github.com/ackafter/ackafter/internal/postgres/txguard"
+)
+
+// sweepInterval bounds step_uses to the steps of a few seconds, besides running work and orphans.
+const sweepInterval = 5 * time.Second
+
+// addressOf identifies the database of pool, and the role that it connects as.
+func addressOf(pool *pgxpool.Pool) string {
+	c := pool.Config().ConnConfig
+	return fmt.Sprintf("%q %d %q %q", c.Host, c.Port, c.Database, c.User)
+}
+
+// sharesDatabase reports whether ctx belongs to a handler whose transaction can write to step_uses.
+func (t *table) sharesDatabase(ctx context.Context) bool {
+	pool := txguard.PoolOf(ctx)
+	return pool != nil && addressOf(pool) == t.address
+}
+
+// awaitUse makes the next save of r commit that the calling handler is about to cause the given outcome.
+// Other callers have no transaction to compare with.
+func (s *step) awaitUse(r *row, outcome state) {
+	if s.inTx {
+		r.newlyAwaited = outcome
+	}
+}
+
+// recordUse records that the caller gets the outcome in r, if that is awaited. A handler's use commits
+// with its work. Any other caller is assumed to rely on the outcome from now on.
+func (s *step) recordUse(ctx context.Context, r *row) error {
+	if r.awaited != r.state {
+		return nil
+	}
+	use := steprow.Use{Schema: s.table.schema, Key: r.key, State: string(r.state)}
+	if s.inTx {
+		txguard.RecordUse(ctx, use)
+		return nil
+	}
+	insert := steprow.InsertUses([]steprow.Use{use})[0]
+	return s.table.exec(ctx, insert.SQL, insert.Args...)
+}
+
+// sweepUses deletes the rows of step_uses that are no longer needed, at most once per sweepInterval.
+// The steps that add rows also do this, so the table stays small without a cleaner.
+func (s *step) sweepUses(ctx context.Context, r *row) {
+	t := s.table
+	last := t.sweptAt.Load()
+	now := time.Now()
+	if !r.hasUses || now.Sub(time.Unix(0, last)).Abs() < sweepInterval || !t.sweptAt.CompareAndSwap(last, now.UnixNano()) {
+		return
+	}
+	err := t.exec(ctx, t.sql().SweepUses())
+	if err != nil && ctx.Err() == nil && !errors.Is(err, errVersionConflict) {
+		s.warn("could not delete old rows of step_uses, and will try again", "error", err)
+	}
+}
