@@ -184,6 +184,9 @@ func (k *Keys) serve(operation string, h httpHandler, w http.ResponseWriter, r *
 		if !answer.failed() && looksLikeHTTPError(answer.Header, answer.Body) {
 			k.warnOnce(operation, r, hiddenErrorWarning)
 		}
+		if response.warning != "" {
+			k.warnOnce(operation, r, response.warning)
+		}
 		answer.ResourceType = request.ResourceType
 		answer.ResourceID = request.ResourceID
 		return answer, err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -21,7 +22,10 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	gin.SetMode(gin.TestMode)
+	goleak.VerifyTestMain(m)
+}
 
 func TestDocumentedDiff(t *testing.T) {
 	exampletest.RequireDiffSides(t, "../../docs/frameworks.md", "gin", "before_test.go", "example_test.go")
@@ -42,7 +46,6 @@ func TestMiddleware(t *testing.T) {
 		return err
 	}
 	const deadlock = `do $$ begin raise deadlock_detected; end $$`
-	gin.SetMode(gin.TestMode)
 	router := gin.New()
 	router.Use(gin.RecoveryWithWriter(nil, func(c *gin.Context, _ any) { c.String(502, "recovered") }), func(c *gin.Context) {
 		c.Set("user", "alice")
@@ -81,6 +84,28 @@ func TestMiddleware(t *testing.T) {
 	}
 	router.GET("/read/:to", func(c *gin.Context) { c.Status(204) })
 	require.Equal(t, 204, send(router, "GET", "read", "").Code)
+}
+
+func TestBareAbortIsLogged(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	var log strings.Builder
+	keys, err := idempotency.New(db.Pool, idempotency.Config{Schema: db.Schema, DatabaseTimeout: time.Minute,
+		Tenant: func(*http.Request) string { return "alice" }, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	require.NoError(t, err)
+	for name, handler := range map[string]gin.HandlerFunc{
+		"bare":     func(c *gin.Context) { c.Abort() },
+		"status":   func(c *gin.Context) { c.Status(204); c.Abort() },
+		"response": func(c *gin.Context) { c.AbortWithStatusJSON(200, "cached") },
+		"error":    func(c *gin.Context) { _ = c.Error(io.EOF); c.Abort() },
+		"no-abort": func(*gin.Context) {},
+	} {
+		log.Reset()
+		router := gin.New()
+		router.POST("/"+name+"/:to", ginkeys.Middleware(keys, name), handler)
+		send(router, "POST", name, name)
+		assert.Equal(t, name == "bare", strings.Contains(log.String(), "c.Abort without a response"), name)
+	}
 }
 
 func send(router http.Handler, method, route, key string) *httptest.ResponseRecorder {
