@@ -123,7 +123,7 @@ func (s *shop) handle(ctx context.Context, tx pgx.Tx, order string) (err error) 
 	if err != nil || decided {
 		return err
 	}
-	if s.oneIn(8) { // the order has expired, whatever earlier attempts have done
+	if s.oneIn(20) { // the order has expired, whatever earlier attempts have done
 		return s.decide(ctx, tx, number, false)
 	}
 	for _, action := range actions {
