@@ -20,7 +20,7 @@ func (o *order) findsCalls() steps.Option {
 	})
 }
 
-// Guarantee: S1.
+// Guarantee: S7.
 func TestUndoWithoutARow(t *testing.T) {
 	run := orders(t)
 	for name, option := range map[string]steps.Option{"default": {}, "version 4": steps.UUIDv4Keys()} {
@@ -58,7 +58,7 @@ func TestUndoWithoutARow(t *testing.T) {
 	})
 }
 
-// Guarantee: S1.
+// Guarantee: S7.
 func TestReplayedMessage(t *testing.T) {
 	run := orders(t)
 	aged := func(age time.Duration) context.Context {

@@ -30,7 +30,7 @@ func (o *order) thenFails(h handler) handler {
 
 func (o *order) refundInHandler(ctx context.Context, _ pgx.Tx) error { return o.refund(ctx) }
 
-// Guarantee: S5.
+// Guarantee: S6.
 func TestWorkThatCommitsWithoutItsStep(t *testing.T) {
 	run := orders(t)
 	for name, attempt := range map[string]runHandler{"request": asRequest, "message": asMessage, "retry": asDelayedRetry} {

@@ -119,7 +119,7 @@ func Orphans(ctx context.Context, pool *pgxpool.Pool, schema string) (Report, er
 	sql := steprow.SQL{Schema: "%s", Catalog: catalog}
 	return r.read(ctx, pool, schema, "steps_origin", `select origin_id as key, origin_name as operation, origin_tenant as tenant,
 	scope, scope_id as id, step, call_key, finished_at as completed, `+sql.RolledBack()+` is true as users_known, state::text
-from %s.steps r where finished_at is not null and `+sql.Orphan()+` order by finished_at`)
+from %s.steps r where state in ('done', 'undone') and `+sql.Orphan()+` order by finished_at`)
 }
 
 // Retention reports the recorded retention periods.
