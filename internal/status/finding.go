@@ -39,6 +39,8 @@ const (
 	EventsWaiting   Code = "events_waiting"
 	WebhooksWaiting Code = "webhooks_waiting"
 	OpenSteps       Code = "open_steps"
+	TimersWaiting   Code = "timers_waiting"
+	OffsetsSkipped  Code = "offsets_skipped"
 	RetentionIdle   Code = "retention_idle"
 	VacuumHeld      Code = "vacuum_held"
 	Incomplete      Code = "incomplete"

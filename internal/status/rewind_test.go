@@ -1,0 +1,54 @@
+package status_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+)
+
+func TestRewindsAreReportedUntilAnOperatorHasDecided(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		state    string
+		code     status.Code
+		advice   string
+		decision operator.RewindDecision
+	}{
+		"waiting":    {"rewind_state = 'waiting', rewind_from = 20", status.TimersWaiting, "rewinds skip", operator.SkipRewind},
+		"started":    {"rewind_state = 'started', rewind_from = 20", status.TimersWaiting, "rewinds release", operator.ReleaseTimers},
+		"no workers": {"server = '1 base/1/1', compared_at = now()", status.TimersWaiting, "rewinds release", operator.ReleaseTimers},
+		"gap":        {"gap_start = 3, gap_end = 6", status.OffsetsSkipped, "--gaps", operator.SkipGap},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.New(t)
+			db.MustExec(t, `insert into %s.checkpoints (subscriber_id, group_id, topic, topic_id, partition, series, next_offset)
+values ('billing', 'shop', 'orders', '', 0, 1, 10); update %s.checkpoints set `+c.state)
+			findings := func() (ofBilling []status.Finding) {
+				s, err := status.Read(t.Context(), db.Pool, db.Schema)
+				require.NoError(t, err)
+				for _, f := range s.Findings {
+					if f.Subscriber == "billing" {
+						ofBilling = append(ofBilling, f)
+					}
+				}
+				return ofBilling
+			}
+			found := findings()
+			require.Len(t, found, 1)
+			require.Equal(t, c.code, found[0].Code)
+			require.True(t, found[0].NeedsAttention())
+			require.Contains(t, found[0].Advice, c.advice)
+
+			decided, err := c.decision.Apply(t.Context(), db.Pool, db.Schema, "billing", "", "on-call")
+			require.NoError(t, err)
+			require.EqualValues(t, 1, decided)
+			require.Empty(t, findings())
+			require.Equal(t, 1, db.Int(t, "select count(*) from %s.operator_actions where actor = 'on-call' and note like '% orders/0 %'"))
+		})
+	}
+}
