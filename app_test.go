@@ -69,6 +69,7 @@ func TestIDsNeedNoSetting(t *testing.T) {
 	for _, line := range []string{"app started", "has no timestamp", "has no key", "would lose acknowledged messages"} {
 		require.Equal(t, 1, f.log.count(line), "%s in:\n%s", line, f.log)
 	}
+	require.Zero(t, f.log.count("Kafka"), "advice for another broker in:\n%s", f.log)
 }
 
 func TestFailedMessageBlocksOnlyItsKey(t *testing.T) {

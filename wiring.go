@@ -154,8 +154,7 @@ func (w *wiring) runnerConfigs(ctx context.Context, consumers []Consumer) ([]con
 	return configs, nil
 }
 
-var errNoReplay = errors.New("the source cannot deliver them again: use a synchronous standby, " +
-	"or, if it wraps a Kafka source, give it the method Unwrap() consumer.Source")
+var errNoReplay = errors.New("the source cannot deliver them again: use a synchronous standby")
 
 const (
 	// dispatcherWorkers is the number of batches that a publisher sends at once.

@@ -88,7 +88,7 @@ func checkSQLTx(tx SQLTx) error {
 		return errNilTransaction
 	}
 	if _, ok := tx.(interface{ Commit() error }); !ok {
-		return fmt.Errorf("%w, and %T is none", errNoTransaction, tx)
+		return fmt.Errorf("%w, and %T is not a transaction", errNoTransaction, tx)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func TestEventArrivesWhole(t *testing.T) {
 			}, "m")
 			db := stdlib.OpenDBFromPool(pool)
 			defer db.Close()
-			require.ErrorContains(t, s.writer.WriteSQL(t.Context(), db, events...), "*sql.DB is none")
+			require.ErrorContains(t, s.writer.WriteSQL(t.Context(), db, events...), "*sql.DB is not a transaction")
 			tx, err := db.BeginTx(t.Context(), nil)
 			require.NoError(t, err)
 			require.NoError(t, errors.Join(s.writer.WriteSQL(t.Context(), tx, events...), tx.Commit()))
