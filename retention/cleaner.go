@@ -8,7 +8,23 @@
 // consumer.Config.Horizon, the maximum message age, to prevent that. Both settings are recorded in the
 // database, and a worker or cleaner whose setting conflicts with the other fails to start.
 //
-// See docs/retention.md.
+// docs/app.md explains how to choose a period.
+//
+// # Limits
+//
+// Each transaction deletes at most 4,000 rows, and a range that stays locked for 50 ms is left for the next pass.
+// Scans are slower on PostgreSQL 13. Vacuum makes the space reusable, but files do not shrink. Counts of duplicates
+// are kept for 400 days. Alert on the log lines "old rows could not be deleted" and "retention is behind".
+//
+// Without consumer.Config.ExactHorizon, change the two settings in separate deployments: shorten Horizon first, and
+// lengthen Keep first. A retired subscriber's horizon prevents a shorter period until its row is deleted from the
+// table horizons. The horizon assumes that producers' clocks are not ahead.
+//
+// A row is deleted only when it has expired by both the database's clock and the cleaner's, and a pass is skipped
+// if they differ by more than five minutes. Rows that are written while the database's clock is behind look older
+// than they are. Run stores that lag in retention.clock_lag, and cleaners then keep rows that much longer, except
+// for idempotency keys and steps. Set the column yourself if no cleaner was running, or to null if the cleaner's
+// clock was the wrong one.
 package retention
 
 import (
@@ -160,7 +176,7 @@ func wrapError(err error) error {
 	case err == nil:
 		return nil
 	case pgerr.Is(err, pgerr.InsufficientPrivilege):
-		return fmt.Errorf("retention: %w: grant the role the privileges in docs/retention.md, which `ackafter grants ROLE --uses retention` prints", err)
+		return fmt.Errorf("retention: %w: grant the role the privileges that `ackafter grants ROLE --uses retention` prints", err)
 	}
 	return fmt.Errorf("retention: %w", pgtx.WithRemedy(err, "", nil))
 }

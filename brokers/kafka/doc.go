@@ -22,8 +22,8 @@
 // # Limits
 //
 // The source uses the classic group protocol, so a rebalance pauses the whole group. Partitions are balanced across
-// all topics, so partition 0 of two topics may go to different processes. If members read different topics, each
-// needs Describe on all of them.
+// all topics, so partition 0 of two topics may go to different processes. If members read different topics, each needs Describe on all of them.
+// On a slow link, the source requests less, so that each response arrives within Config.RequestTimeout.
 //
 // Other kafka-go programs, and clients older than Kafka 2.4, cannot be distinguished from workers, and a consumer
 // with the protocol of KIP-848 can take partitions even without Config.MixedGroup. Exclude them with ACLs. If

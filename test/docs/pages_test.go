@@ -125,7 +125,7 @@ func anchors(page string) (all []string) {
 func TestPagesNamedInSourcesExist(t *testing.T) {
 	t.Parallel()
 	reference := regexp.MustCompile(`\b(docs/[\w-]+\.md)(?:#([\w-]+))?`)
-	for _, suffix := range []string{".go", ".md", ".sql", ".yml"} {
+	for _, suffix := range []string{".go", ".md", ".sql", ".yml", "Makefile"} {
 		for path, text := range files(t, suffix) {
 			for _, m := range reference.FindAllStringSubmatch(text, -1) {
 				target, err := os.ReadFile(filepath.Join(root, m[1]))
