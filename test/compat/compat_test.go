@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -59,10 +60,13 @@ func TestTheFirstReleaseRunsBesideThisOne(t *testing.T) {
 
 func TestReleasedMigrationsNeverChange(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"71de2b7", "223855f", "f02a3a1"} {
+	for _, release := range []string{"71de2b7", "223855f", "f02a3a1", "ab0fb192"} {
 		released, current := sources(t, release), os.DirFS("../..")
 		require.Equal(t, glob(t, released, "migrations/sql/*"), glob(t, current, "migrations/sql/*"), "the inbox set must not grow")
 		for _, name := range glob(t, released, "migrations/*/*.sql") {
+			if name == "migrations/features/025_outbox_topics.sql" { // see TestSplitMigrationGivesTheSameIndexes
+				continue
+			}
 			want, err := fs.ReadFile(released, name)
 			require.NoError(t, err)
 			got, err := fs.ReadFile(current, name)
@@ -70,6 +74,34 @@ func TestReleasedMigrationsNeverChange(t *testing.T) {
 			require.Equal(t, string(want), string(got), name)
 		}
 	}
+}
+
+// In ab0fb192, file 025 also created the index of file 026, and could deadlock.
+func TestSplitMigrationGivesTheSameIndexes(t *testing.T) {
+	t.Parallel()
+	indexesAfter := func(files ...fs.FS) (definitions []string) {
+		db := pgtest.WithoutFeatures(t)
+		var done int
+		for _, release := range files {
+			names := glob(t, release, "migrations/features/*.sql")
+			for _, name := range names[done:] {
+				text, err := fs.ReadFile(release, name)
+				require.NoError(t, err)
+				up, _, _ := strings.Cut(string(text), "---- create above")
+				_, err = db.Exec(t.Context(), strings.ReplaceAll(up, "ackafter", db.Schema))
+				require.NoError(t, err, name)
+			}
+			done = len(names)
+		}
+		require.NoError(t, db.QueryRow(t.Context(), `select array_agg(replace(indexdef, schemaname, '') order by indexname)
+			from pg_indexes where schemaname = $1 and indexname like '%topic'`, db.Schema).Scan(&definitions))
+		return definitions
+	}
+	released, current := sources(t, "ab0fb192"), os.DirFS("../..")
+	want := indexesAfter(released)
+	require.Len(t, want, 2)
+	require.Equal(t, want, indexesAfter(current))
+	require.Equal(t, want, indexesAfter(released, current))
 }
 
 func glob(t *testing.T, files fs.FS, pattern string) []string {

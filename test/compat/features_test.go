@@ -19,13 +19,16 @@ func TestReleasesResumeEachOthersWorkInEveryFeature(t *testing.T) {
 	t.Parallel()
 	pgtest.URL(t) // skips before anything is built
 	current := build(t, ".", "./testdata/features")
-	for _, release := range []string{"223855f", "f02a3a1"} {
+	for _, release := range []string{"223855f", "f02a3a1", "ab0fb192"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			resumeEachOthersWork(t, release, current)
 		})
 	}
 }
+
+// workerTables describe running workers. The program, which every release must compile, cannot fill them.
+var workerTables = []string{"workers", "worker_activity", "pauses", "checkpoints"}
 
 func resumeEachOthersWork(t *testing.T, release, current string) {
 	url := pgtest.URL(t)
@@ -54,7 +57,7 @@ func resumeEachOthersWork(t *testing.T, release, current string) {
 			written := columns(t, db)
 			stored := dump(t, db, written)
 			for table, rows := range stored {
-				if c.install == old && !slices.Contains(thirdReleaseTables, table) {
+				if c.install == old && !slices.Contains(thirdReleaseTables, table) && !slices.Contains(workerTables, table) {
 					require.NotEqual(t, "[]", rows, "the program must write to %s", table)
 				}
 			}

@@ -75,9 +75,9 @@ func TestKilledDispatchersSendEveryWebhookInOrder(t *testing.T) {
 		testmain.SkipUnlessFull(t) // the cases below also kill it
 		killDispatchers(t, current, current)
 	})
-	for _, release := range []string{"223855f", "f02a3a1"} {
+	for _, release := range []string{"223855f", "f02a3a1", "ab0fb192"} {
 		t.Run("beside "+release, func(t *testing.T) {
-			if release == "223855f" {
+			if release != "ab0fb192" {
 				testmain.SkipUnlessFull(t)
 			}
 			killDispatchers(t, current, build(t, unpack(t, release), "./testdata/sender"))

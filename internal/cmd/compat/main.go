@@ -29,7 +29,7 @@ type release struct {
 }
 
 func releases() []release {
-	return []release{{"0.3.0", "f02a3a1"}, {"0.2.0", "223855f"}, {"0.1.0", "71de2b7"}}
+	return []release{{"0.4.0", "ab0fb192"}, {"0.3.0", "f02a3a1"}, {"0.2.0", "223855f"}, {"0.1.0", "71de2b7"}}
 }
 
 // A selection narrows a run. Its zero value selects everything.

@@ -24,12 +24,16 @@ const (
 )
 
 var (
-	// ownPath matches the module's path by itself, and the paths of packages that programs cannot import.
-	ownPath = regexp.MustCompile(`"` + regexp.QuoteMeta(libraryModule) + `("|(?:/\w+)*/(?:internal|testdata)/)`)
+	// ownPath matches the paths of packages that programs cannot import.
+	ownPath = regexp.MustCompile(`"` + regexp.QuoteMeta(libraryModule) + `((?:/\w+)*/(?:internal|testdata)/)`)
 
 	externalTest = regexp.MustCompile(`(?m)^package \w+_test$`)
 	notPublic    = regexp.MustCompile(`(^|/)(internal|testdata)/|^(bench|cmd|examples|test|tools)/`)
 )
+
+// usesInternalTypes is a white-box test in an external test package. It cannot compile, because it passes
+// a type from the release's copy of an internal package to the library.
+const usesInternalTypes = "inbox/checkpoint_test.go"
 
 // unpack writes the commit to dir, without the implementation and white-box tests of its public packages.
 // It returns the packages that have black-box tests.
@@ -59,7 +63,7 @@ func unpack(ctx context.Context, commit, dir string) ([]string, error) {
 		case public && path.Base(name) == "go.mod":
 			return nil
 		case public && strings.HasSuffix(name, ".go"):
-			if !externalTest.Match(content) {
+			if !externalTest.Match(content) || name == usesInternalTypes {
 				return nil
 			}
 			packages = append(packages, path.Dir(name))
@@ -78,6 +82,9 @@ func rewritePaths(source []byte, library string) []byte {
 	// One test writes a go.mod that replaces the library with the directory in its variable root.
 	const replacement = libraryModule + " => `+"
 	source = bytes.ReplaceAll(source, []byte(replacement+"root"), []byte(replacement+strconv.Quote(library)))
+	// The test helpers find their module by this constant. Elsewhere, the same text imports the root package.
+	const constant = "modulePath = "
+	source = bytes.ReplaceAll(source, []byte(constant+strconv.Quote(libraryModule)), []byte(constant+strconv.Quote(releasedModule)))
 	return ownPath.ReplaceAll(source, []byte(`"`+releasedModule+`$1`))
 }
 
