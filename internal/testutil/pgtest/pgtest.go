@@ -16,7 +16,6 @@ import (
 	"context"
 	"crypto/rand"
 	"io/fs"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,7 +25,6 @@ import (
 
 	"github.com/ackafter/ackafter/internal/testutil/checkout"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -67,21 +65,19 @@ func New(t testing.TB) *DB {
 // On is like New but uses the server at url.
 func On(t testing.TB, url string) *DB {
 	t.Helper()
-	return newSchema(t, url, nil, migrations.SplitFS, migrations.SplitFeatureFS)
+	return newSchema(t, url, migrations.SplitFS, migrations.SplitFeatureFS)
 }
 
-// ForMessages is like On but omits the webhook, idempotency and steps tables, except in a full
-// run. That lowers the cost of a test whose schema cannot be reused.
+// ForMessages is the same as On.
 func ForMessages(t testing.TB, url string) *DB {
 	t.Helper()
-	without := testmain.Size([]string{"webhooks", "idempotency", "steps"}, nil)
-	return newSchema(t, url, without, migrations.SplitFS, migrations.SplitFeatureFS)
+	return On(t, url)
 }
 
 // WithoutFeatures is like New but creates only the inbox tables of the first release.
 func WithoutFeatures(t testing.TB) *DB {
 	t.Helper()
-	return newSchema(t, URL(t), nil, migrations.SplitFS)
+	return newSchema(t, URL(t), migrations.SplitFS)
 }
 
 // migrationSet returns the migration files for a schema.
@@ -89,7 +85,7 @@ type migrationSet func(schema string) (fs.FS, error)
 
 // migrationSQL joins the files, so that they run in one round trip and without the catalog queries
 // of migrations.Apply.
-func migrationSQL(t testing.TB, schema string, all []migrationSet, without []string) string {
+func migrationSQL(t testing.TB, schema string, all []migrationSet) string {
 	t.Helper()
 	var sql []byte
 	for _, open := range all {
@@ -97,9 +93,6 @@ func migrationSQL(t testing.TB, schema string, all []migrationSet, without []str
 		require.NoError(t, err)
 		names, _ := fs.Glob(files, "*.up.sql") // fails only for a bad pattern
 		for _, name := range names {
-			if slices.ContainsFunc(without, func(feature string) bool { return strings.Contains(name, feature) }) {
-				continue
-			}
 			text, err := fs.ReadFile(files, name)
 			require.NoError(t, err)
 			sql = append(sql, text...)
@@ -108,7 +101,7 @@ func migrationSQL(t testing.TB, schema string, all []migrationSet, without []str
 	return string(sql)
 }
 
-func newSchema(t testing.TB, url string, without []string, all ...migrationSet) *DB {
+func newSchema(t testing.TB, url string, all ...migrationSet) *DB {
 	t.Helper()
 	pool := Pool(t, url)
 	db := &DB{Pool: pool, Schema: newName()}
@@ -123,12 +116,12 @@ func newSchema(t testing.TB, url string, without []string, all ...migrationSet) 
 	// superuser can read pg_statistic and reset the statistics counters.
 	shared, _ := checkout.Lookup("DATABASE_URL")
 	reusable := url == shared && conn.Conn().PgConn().ParameterStatus("is_superuser") == "on"
-	s := &schema{name: db.Schema, kind: kindOf(migrationSQL(t, migrations.DefaultSchema, all, without))}
+	s := &schema{name: db.Schema, kind: kindOf(migrationSQL(t, migrations.DefaultSchema, all))}
 	t.Cleanup(func() { s.release(pool.Config().ConnConfig) })
 	if reusable && s.takeSpare(ctx, conn.Conn()) {
 		return db
 	}
-	_, err = conn.Exec(ctx, migrationSQL(t, s.name, all, without))
+	_, err = conn.Exec(ctx, migrationSQL(t, s.name, all))
 	require.NoError(t, err)
 	if reusable {
 		s.baseline, err = readBaseline(ctx, conn.Conn(), s.name)

@@ -22,7 +22,7 @@ func ownKind(t *testing.T) []migrationSet {
 	t.Cleanup(func() {
 		ctx := context.Background()
 		defer conn.Close(ctx)
-		require.NoError(t, dropSpares(ctx, conn, kindOf(migrationSQL(t, migrations.DefaultSchema, all, nil)), 0))
+		require.NoError(t, dropSpares(ctx, conn, kindOf(migrationSQL(t, migrations.DefaultSchema, all)), 0))
 	})
 	return all
 }
@@ -30,7 +30,7 @@ func ownKind(t *testing.T) []migrationSet {
 // use runs sql in a subtest with a schema of the given kind. It returns the schema's name and OID.
 func use(t *testing.T, kind []migrationSet, sql string) (name string, oid int) {
 	t.Run("earlier", func(t *testing.T) {
-		db := newSchema(t, URL(t), nil, kind...)
+		db := newSchema(t, URL(t), kind...)
 		db.MustExec(t, sql)
 		name = db.Schema
 		oid = db.oid(t)
@@ -48,7 +48,7 @@ func TestSpareIsLikeANewSchema(t *testing.T) {
 		create table %s.effects (id serial primary key); create view %s.seen as table %s.processed_messages;
 		create function %s.one() returns int language sql as 'select 1'`)
 
-	db := newSchema(t, URL(t), nil, kind...)
+	db := newSchema(t, URL(t), kind...)
 	require.Equal(t, oid, db.oid(t), "the schema is reused")
 	require.Zero(t, db.Int(t, "select pg_relation_size('%s.processed_messages')"))
 	require.Equal(t, 1, db.Int(t, act))
@@ -89,6 +89,6 @@ func TestOtherMigrationsDoNotUseASpare(t *testing.T) {
 	t.Parallel()
 	kind := ownKind(t)
 	_, oid := use(t, kind, "select")
-	require.NotEqual(t, oid, newSchema(t, URL(t), nil, ownKind(t)...).oid(t))
-	require.Equal(t, oid, newSchema(t, URL(t), nil, kind...).oid(t))
+	require.NotEqual(t, oid, newSchema(t, URL(t), ownKind(t)...).oid(t))
+	require.Equal(t, oid, newSchema(t, URL(t), kind...).oid(t))
 }
