@@ -23,7 +23,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestDocumentedDiff(t *testing.T) {
-	exampletest.RequireDiffSides(t, "README.md", "echo", "before_test.go", "example_test.go")
+	exampletest.RequireDiffSides(t, "README.md", "Idempotency keys in echo", "before_test.go", "example_test.go")
 }
 
 // Guarantee: R4.
