@@ -32,19 +32,13 @@ type registrations struct {
 
 // validate returns the errors that no single part can detect.
 func (r registrations) validate() error {
-	errs := []error{checkSubscriptions(r.consumers)}
+	errs := []error{checkSubscriptions(r.consumers), r.checkDestinations()}
 	for i, c := range r.consumers {
 		if c.Name == "" {
 			errs = append(errs, errors.New("ackafter.Consumer.Name: is required: choose a name that will never change, such as \"billing\""))
 		} else if slices.ContainsFunc(r.consumers[:i], func(other Consumer) bool { return other.Name == c.Name }) {
 			errs = append(errs, fmt.Errorf("ackafter: two consumers are named %q, so each would skip the IDs that the other has processed: "+
 				"give each its own Consumer.Name", c.Name))
-		}
-	}
-	for i, p := range r.publishers {
-		if slices.ContainsFunc(r.publishers[:i], func(other outbox.Config) bool { return other.Destination == p.Destination }) {
-			errs = append(errs, fmt.Errorf("ackafter: two publishers have the destination %q, so each event would reach only one of them: "+
-				"give each its own outbox.Config.Destination", p.Destination))
 		}
 	}
 	if slices.ContainsFunc(r.components, func(c consumer.Runnable) bool { return validate.IsNil(c) }) {
@@ -145,7 +139,8 @@ func (w *wiring) runnerConfigs(ctx context.Context, consumers []Consumer) ([]con
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		if obstacle != nil {
+		_, isLocal := localDestination(c.Source) // a restore brings back its events together with their records
+		if obstacle != nil && !isLocal {
 			w.cfg.Logger.WarnContext(ctx, "a restore, or a failover to an asynchronous standby, would lose acknowledged messages",
 				"ackafter.subscriber", c.Name, "error", obstacle)
 		}
@@ -236,17 +231,13 @@ func (w *wiring) addRunner(cfg consumer.Config[pgx.Tx]) (err error) {
 }
 
 func (w *wiring) addDispatcher(cfg outbox.Config) error {
-	subscriber := outbox.Subscriber
-	if cfg.Destination != "" {
-		subscriber += "/" + cfg.Destination
-	}
 	dispatcher, err := outbox.New(cfg)
 	if err != nil {
 		return fmt.Errorf("ackafter: App.Publish: %w", err)
 	}
 	w.add(fmt.Sprintf("publisher %q", cfg.Destination), dispatcher)
 	w.settings = append(w.settings, slog.Group("publisher."+cmp.Or(cfg.Destination, "default"), "workers", cfg.Workers))
-	return w.watchHealth(subscriber, dispatcher)
+	return w.watchHealth(dispatcherName(cfg.Destination), dispatcher)
 }
 
 func (w *wiring) add(name string, part consumer.Runnable) {

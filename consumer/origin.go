@@ -6,6 +6,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/replay"
+	"github.com/ackafter/ackafter/internal/sourcelink"
 )
 
 // messageContext tells packages outbox and steps which message a handler is working on. Unlike
@@ -57,6 +58,12 @@ func (c *messageContext) Value(key any) any {
 	case replay.Key:
 		if c.m != nil && replay.EndsFrom(c.Context).Covers(c.m.Position) {
 			return replay.Message{Time: sentAt(c.m)}
+		}
+		if c.m != nil && c.m.Headers.Get(replay.Header) != "" {
+			// A local consumer has gone back in time with the writer. The time of the lost copy is unknown.
+			if _, local := optional[sourcelink.Local](c.source.source); local {
+				return replay.Message{}
+			}
 		}
 	}
 	return c.Context.Value(key)

@@ -38,7 +38,7 @@ type call struct {
 // run calls the publisher. It does not modify the entries, which the batch may still be reading.
 func (c *call) run(ctx context.Context, cfg *Config, h *health) {
 	defer close(c.done)
-	ctx, cancel := context.WithTimeout(ctx, cfg.PublishTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cfg.callLimit(cfg.PublishTimeout))
 	defer cancel()
 	endTracking := h.trackCall(ctx, c.entries[0].ID)
 	defer endTracking()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/sourcelink"
+	"github.com/ackafter/ackafter/internal/unwrap"
 	"github.com/ackafter/ackafter/internal/validate"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/operation"
@@ -126,6 +129,15 @@ func (c Config) validate() error {
 // idleTimeout is how long the transaction of a batch may wait for the publisher.
 func (c Config) idleTimeout() time.Duration {
 	return max(c.PublishTimeout+c.DatabaseTimeout, c.PublishTimeout, c.DatabaseTimeout) // the sum may overflow
+}
+
+// callLimit returns limit, unless the publisher is a local consumer. That holds its events like the
+// unacknowledged deliveries of a broker, and its runner bounds and reports each wait.
+func (c Config) callLimit(limit time.Duration) time.Duration {
+	if _, local := unwrap.Find[sourcelink.Local](c.Publisher); local {
+		return math.MaxInt64
+	}
+	return limit
 }
 
 func (c Config) subscriber() string {

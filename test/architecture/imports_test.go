@@ -40,7 +40,8 @@ type rule struct{ packages, mayImport string }
 // and its own internal packages. The first matching rule applies.
 var rules = []rule{
 	{"consumer consumer/internal/..." + base, ""},
-	{".", "brokers ui" + features + postgres},
+	{"internal/local", "brokers brokers/push consumer"},
+	{".", "brokers internal/local ui" + features + postgres},
 
 	{"internal/postgres/pgerr internal/postgres/pgtext internal/postgres/sqlscan internal/postgres/pipeline internal/postgres/rowsecurity", pgx},
 	{"internal/postgres/layout", "internal/postgres/pgerr internal/postgres/pgtext internal/postgres/pipeline" + pgx},

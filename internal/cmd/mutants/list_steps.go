@@ -53,6 +53,10 @@ var stepsMutants = []mutant{
 		"case in.keyReused(r):", "case false:", "./steps", "ExpiredKey"},
 	{"steps: the input changes while a call may arrive", "steps/do.go",
 		"case r.state == started && r.inFlight():", "case false:", "./steps", "ChangedInputAfter"},
+	{"local: an event is confirmed before it is settled", "internal/local/local.go",
+		"if o.settled {", "if true {", ".", "PausedLocalConsumer"},
+	{"local: a destination needs no consumer", "local.go",
+		"case isLocal && len(consumers) == 0:", "case isLocal && false:", ".", "LocalDestinationNeeds"},
 	{"consumertest: a missing Input passes", "consumer/consumertest/scenario_change.go",
 		"if len(missing) > 0 {", "if false {", "./consumer/consumertest", "DefectiveHandlersAreReported/missing_Input"},
 }

@@ -1,0 +1,104 @@
+// Package local delivers outbox events to a consumer in the same process, without a broker.
+//
+// The outbox is the queue. A dispatcher leases the oldest events of a key and publishes them to a
+// [Queue], which confirms each when the runner has settled it. The dispatcher then deletes it. After a
+// crash the lease expires, and any process delivers the key again from its oldest remaining event.
+// The inbox skips those that were committed, so every event takes effect once and in order.
+package local
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/ackafter/ackafter/brokers"
+	"github.com/ackafter/ackafter/brokers/push"
+	"github.com/ackafter/ackafter/consumer"
+)
+
+// Queue is both the consumer.Source and the brokers.Publisher of one destination. It serves one run
+// of one runner. Create it with [New]. It is safe for concurrent use.
+type Queue struct {
+	*push.Source
+	destination, streamName string
+
+	window atomic.Int64  // the runner's Config.Buffer; zero before Check
+	opened chan struct{} // closed when stream is set
+	stream *push.Stream
+}
+
+// New returns the queue of a destination. Its stream has the name of the dispatcher's subscriber, by
+// which status finds the consumer of a destination.
+func New(destination, subscriber string) *Queue {
+	q := &Queue{destination: destination, streamName: subscriber, opened: make(chan struct{})}
+	q.Source = push.New(push.Config{
+		System:               "outbox",
+		Loop:                 q.serve,
+		Redelivery:           push.RedeliveryUnknown, // the events of a crashed process arrive among new ones
+		SetAsideUnidentified: true,
+	})
+	return q
+}
+
+func (q *Queue) serve(ctx context.Context, source *push.Source) (err error) {
+	select {
+	case <-q.opened:
+		return fmt.Errorf("the local destination %q has had a consumer before: open another App", q.destination)
+	default:
+	}
+	q.stream, err = source.Open(ctx, q.streamName)
+	if err != nil {
+		return err
+	}
+	close(q.opened)
+	<-ctx.Done()
+	return nil
+}
+
+// LocalDestination implements sourcelink.Local.
+func (q *Queue) LocalDestination() string { return q.destination }
+
+// Check implements consumer.Checker.
+func (q *Queue) Check(ctx context.Context, p consumer.Plan) error {
+	q.window.Store(int64(p.Buffer))
+	p.SkipsUntyped = false // unlike a loop, the dispatcher passes on every event's type
+	return q.Source.Check(ctx, p)
+}
+
+// Target implements brokers.Targeter. Each key gets its own call, so that a slow handler delays no
+// other key. The process takes only as many keys as its runner can hold, and leaves the rest to others.
+func (q *Queue) Target(m *consumer.Message) brokers.Target {
+	return brokers.Target{Name: m.Topic, Concurrency: max(int(q.window.Load()), 1)}
+}
+
+// Publish implements brokers.Publisher. It waits for as long as the runner holds ms, as during a pause
+// or an outage. It never fails an event, because retries are the runner's job.
+func (q *Queue) Publish(ctx context.Context, ms []*consumer.Message) []error {
+	results := slices.Repeat([]error{brokers.ErrNotSent}, len(ms))
+	select {
+	case <-q.opened:
+	case <-ctx.Done():
+		return results
+	}
+	type outcome struct {
+		index   int
+		settled bool
+	}
+	outcomes := make(chan outcome, len(ms))
+	report := func(i int, err error) { outcomes <- outcome{i, err == nil} }
+	if q.stream.Submit(ctx, report, ms...) != nil { // the app is stopping
+		return results
+	}
+	for range ms {
+		select {
+		case o := <-outcomes:
+			if o.settled {
+				results[o.index] = nil
+			}
+		case <-ctx.Done():
+			return results
+		}
+	}
+	return results
+}

@@ -1,0 +1,89 @@
+package ackafter
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/local"
+	"github.com/ackafter/ackafter/internal/sourcelink"
+	"github.com/ackafter/ackafter/internal/unwrap"
+	"github.com/ackafter/ackafter/outbox"
+)
+
+// Local returns a source of the outbox events with the given [outbox.Event.Destination], so that a
+// consumer of this app handles them without a broker. The empty destination selects the events that
+// have none. Pass the source to exactly one call of [App.Consume], with the same Consumer.Name in all
+// processes; otherwise Run returns an error, and the events stay in the outbox.
+//
+// An event leaves the outbox when the consumer has committed it, skipped it as a duplicate, or set it
+// aside. Events with the same topic and key are handled in order, across processes. The events that a
+// crashed process held are delivered again after 5 seconds.
+//
+// The configure functions are those of [App.Publish], except that PublishTimeout does not limit how
+// long the consumer holds an event. Calling Local after Run makes Run stop and return an error.
+func (a *App) Local(destination string, configure ...func(*outbox.Config)) consumer.Source {
+	queue := local.New(destination, dispatcherName(destination))
+	cfg := a.cfg.forOutbox(queue)
+	cfg.DrainTimeout = a.cfg.partStopWithin() * 3 / 4 // outlasts the runner, whose results it stores
+	cfg.AbandonTimeout = a.cfg.partStopWithin() / 4
+	for _, f := range configure {
+		f(&cfg)
+	}
+	cfg.Destination = destination
+	a.register("Local", func(r *registrations) { r.publishers = append(r.publishers, cfg) })
+	return queue
+}
+
+// dispatcherName returns the subscriber name under which a destination is reported.
+func dispatcherName(destination string) string {
+	if destination == "" {
+		return outbox.Subscriber
+	}
+	return outbox.Subscriber + "/" + destination
+}
+
+// localDestination returns the destination of a source or publisher from App.Local.
+func localDestination[T any](part T) (destination string, ok bool) {
+	queue, ok := unwrap.Find[sourcelink.Local](part)
+	if !ok {
+		return "", false
+	}
+	return queue.LocalDestination(), true
+}
+
+// checkDestinations returns one error for each destination whose events would not all reach one receiver.
+func (r registrations) checkDestinations() error {
+	var errs []error
+	for i, p := range r.publishers {
+		sameDestination := func(other outbox.Config) bool { return other.Destination == p.Destination }
+		if slices.ContainsFunc(r.publishers[:i], sameDestination) {
+			continue
+		}
+		consumers := r.localConsumers(p.Destination)
+		_, isLocal := localDestination(p.Publisher)
+		switch {
+		case len(consumers) > 1:
+			errs = append(errs, fmt.Errorf("ackafter: the local destination %q has the consumers %q, so each event would reach only one of them: "+
+				"give each its own destination and write an event to both, or combine their handlers with consumer.Mux", p.Destination, consumers))
+		case slices.ContainsFunc(r.publishers[i+1:], sameDestination):
+			errs = append(errs, fmt.Errorf("ackafter: two publishers have the destination %q, so each event would reach only one of them: "+
+				"give each call of App.Publish or App.Local its own outbox.Config.Destination", p.Destination))
+		case isLocal && len(consumers) == 0:
+			errs = append(errs, fmt.Errorf("ackafter: the local destination %q has no consumer: pass the result of App.Local to App.Consume "+
+				"as Consumer.Source, and give any wrapper the method Unwrap() consumer.Source", p.Destination))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// localConsumers returns the names of the consumers that read a destination.
+func (r registrations) localConsumers(destination string) (names []string) {
+	for _, c := range r.consumers {
+		if own, ok := localDestination(c.Source); ok && own == destination {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
