@@ -3,6 +3,7 @@
 //	make services
 //	go run ./examples/chaos -broker rabbitmq -messages 5000 -kills 20
 //	go run ./examples/chaos -broker kafka
+//	go run ./examples/chaos -broker local  # App.Local: the outbox is the queue
 //	go run ./examples/chaos -embed app     # ackafter.Open with its defaults
 //	go run ./examples/chaos -embed once    # a hand-written loop with inbox.Once
 //	go run ./examples/chaos -embed push    # a hand-written loop with brokers/push

@@ -66,6 +66,14 @@ func TestInAnApp(t *testing.T) {
 	}
 }
 
+// Guarantee: E7.
+func TestWithoutABroker(t *testing.T) {
+	t.Parallel()
+	code, last, all := drillFor(t, "-broker", "local", "-messages", "200", "-kills", "2")
+	require.Equal(t, exitClean, code, all)
+	require.Regexp(t, `duplicates=[1-9]\d* effects=200 lost=0 doubled=0 balanced=yes$`, last, all)
+}
+
 func TestOverKafka(t *testing.T) {
 	testmain.SkipUnlessFull(t)
 	t.Parallel()
@@ -90,7 +98,7 @@ func TestWithoutTheInboxOrdersAreDoubled(t *testing.T) {
 func TestInvalidFlagsAreRejected(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"-broker pulsar":            `unknown broker "pulsar": there is kafka, rabbitmq`,
+		"-broker pulsar":            `unknown broker "pulsar": there is kafka, local, rabbitmq`,
 		"-messages 100 -kills 20":   "-kills 20 needs at least -messages 1050",
 		"-embed pull":               "must be app, once or push",
 		"-embed app -inbox=off":     "has every protection",

@@ -38,7 +38,7 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	flags.StringVar(&o.embed, "embed", "", "how workers use the library: app (ackafter.Open), once (inbox.Once) or push (brokers/push)")
 	flags.IntVar(&o.messages, "messages", 5000, "how many transfer `orders` to send")
 	flags.IntVar(&o.kills, "kills", 20, "how many workers to kill")
-	flags.IntVar(&o.workers, "workers", 3, "how many worker `processes` to run at once; 2 with -failover")
+	flags.IntVar(&o.workers, "workers", 3, "how many worker `processes` to run at once; 2 with -failover or -broker local")
 	flags.IntVar(&o.maxBatch, "max-batch", 1, "how many orders a worker may book in one transaction; above 1 they queue their statements")
 	flags.Var(&o.duplicates, "producer-duplicates", "how many orders the producer sends twice, in `percent`")
 	flags.Var(&o.inbox, "inbox", "on or off: without an inbox, workers merely apply and commit")
@@ -55,8 +55,11 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	}
 	workersGiven := false
 	flags.Visit(func(f *flag.Flag) { workersGiven = workersGiven || f.Name == "workers" })
-	if o.failover != "" && !workersGiven {
+	if (o.failover != "" || o.broker == drill.BrokerLocal) && !workersGiven {
 		o.workers = 2
+	}
+	if o.broker == drill.BrokerLocal && o.embed == "" {
+		o.embed = drill.EmbedApp
 	}
 	if o.seed == 0 {
 		o.seed = rand.Uint64N(1_000_000) + 1
@@ -92,6 +95,8 @@ func (o options) validateEmbed() error {
 	switch {
 	case !slices.Contains([]string{"", drill.EmbedApp, drill.EmbedOnce, drill.EmbedPush}, o.embed):
 		return errors.New("-embed must be app, once or push")
+	case o.broker == drill.BrokerLocal && (o.embed != drill.EmbedApp || o.outbox != "" || o.demo || !bool(o.inbox)):
+		return errors.New("-broker local runs an app, and cannot be combined with another -embed, -outbox, -demo or -inbox=off")
 	case o.embed == drill.EmbedApp && (o.demo || !bool(o.inbox) || o.outbox == outboxOff || !bool(o.rewind)):
 		return errors.New("-embed app has every protection, and cannot be combined with -demo, -inbox=off, -outbox=off or -rewind=off")
 	case o.embed == drill.EmbedOnce && (o.demo || !bool(o.inbox) || o.outbox != "" || o.maxBatch > 1):

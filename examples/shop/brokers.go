@@ -9,46 +9,47 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	kafkago "github.com/segmentio/kafka-go"
 
+	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/brokers/kafka"
-	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/outbox"
 )
 
-// channel holds both ends of a topic or queue.
+// channel is the way from the outbox to a consumer.
 type channel struct {
-	name, topic string
-	publisher   brokers.Publisher
+	name, topic string // name is the destination of its events
 	source      consumer.Source
 }
 
 func (c config) topic(name string) string { return c.Schema + "-" + name }
 
-// openChannels uses the brokers that cfg names. With both, each channel gets one of them.
-func openChannels(cfg config) (placed, paid channel, err error) {
-	placed, placedErr := openChannel(cfg, "placed", cfg.KafkaBrokers != "")
-	paid, paidErr := openChannel(cfg, "paid", cfg.KafkaBrokers != "" && cfg.AMQPURL == "")
+// openChannels needs no broker, but uses those that cfg names. With both, each channel gets one of them.
+func openChannels(app *ackafter.App, cfg config) (placed, paid channel, err error) {
+	placed, placedErr := openChannel(app, cfg, "placed", cfg.KafkaBrokers != "")
+	paid, paidErr := openChannel(app, cfg, "paid", cfg.KafkaBrokers != "" && cfg.AMQPURL == "")
 	return placed, paid, errors.Join(placedErr, paidErr)
 }
 
-func openChannel(cfg config, name string, useKafka bool) (channel, error) {
+func openChannel(app *ackafter.App, cfg config, name string, useKafka bool) (channel, error) {
 	c := channel{name: name, topic: cfg.topic(name)}
+	var publisher brokers.Publisher
 	var publisherErr, sourceErr error
 	switch {
 	case useKafka:
 		addresses := strings.Split(cfg.KafkaBrokers, ",")
-		c.publisher, publisherErr = kafka.NewPublisher(kafka.PublisherConfig{Brokers: addresses})
+		publisher, publisherErr = kafka.NewPublisher(kafka.PublisherConfig{Brokers: addresses})
 		c.source, sourceErr = kafka.New(kafka.Config{Brokers: addresses, Group: c.topic, Topics: []string{c.topic},
 			SessionTimeout: cfg.Failover, HeartbeatInterval: cfg.Failover / 10})
 	case cfg.AMQPURL != "":
-		c.publisher, publisherErr = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{URL: cfg.AMQPURL})
+		publisher, publisherErr = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{URL: cfg.AMQPURL})
 		c.source, sourceErr = rabbitmq.New(rabbitmq.Config{URL: cfg.AMQPURL, Queue: c.topic})
 	default:
-		broker := memory.New()
-		c.publisher = memory.NewPublisher(broker)
-		c.source = broker
+		c.source = app.Local(name)
+		return c, nil
 	}
+	app.Publish(publisher, func(config *outbox.Config) { config.Destination = name })
 	return c, errors.Join(publisherErr, sourceErr)
 }
 

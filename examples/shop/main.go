@@ -4,6 +4,7 @@
 //
 // service.go has the wiring and shop.go the business logic. The other files simulate customers and a
 // payment provider. It needs only Go, and uses DATABASE_URL, KAFKA_BROKERS and AMQP_URL if they are set.
+// Without a broker, App.Local delivers its events from the outbox.
 // Its schema, topics and queues are removed when it exits.
 //
 //	go run ./examples/shop        # place orders, and serve the web UI

@@ -59,8 +59,9 @@ func TestOncePrintsOneTimelineAndAnAudit(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, run(t.Context(), &out, config{}, true))
 	require.Equal(t, 1, strings.Count(out.String(), "is operation"))
-	require.Regexp(t, `(?s)place-order +committed.*order.placed +published.*charge-card +done.*provider +received.*ledger +processed.*`+
-		`order.paid +published.*shipping +processed.*\naudit: orders=5 charges=5 lost=0 doubled=0 balanced=yes\n$`, out.String())
+	require.Regexp(t, `(?s)place-order +committed.*charge-card +done.*provider +received.*ledger +processed.*`+
+		`shipping +processed.*\naudit: orders=5 charges=5 lost=0 doubled=0 balanced=yes\n$`, out.String())
+	require.Regexp(t, `(?s)order.placed +published.*order.paid +published`, out.String())
 }
 
 func TestAPIStaysReadyWithoutBroker(t *testing.T) {
@@ -93,9 +94,16 @@ func TestAPIStaysReadyWithoutBroker(t *testing.T) {
 // Guarantee: D5.
 func TestShopSurvivesKills(t *testing.T) {
 	t.Parallel()
+	t.Run("brokers", func(t *testing.T) {
+		cfg := config{KafkaBrokers: servers.RequireShared(t, "KAFKA_BROKERS"), AMQPURL: servers.RequireShared(t, "AMQP_URL"), Failover: time.Second}
+		survivesKills(t, cfg, testmain.Size(10, 20))
+	})
+	t.Run("local", func(t *testing.T) { survivesKills(t, config{Failover: time.Second}, testmain.Size(5, 20)) })
+}
+
+func survivesKills(t *testing.T, cfg config, kills int) {
+	t.Parallel()
 	const perRound = 6
-	kills := testmain.Size(10, 20)
-	cfg := config{KafkaBrokers: servers.RequireShared(t, "KAFKA_BROKERS"), AMQPURL: servers.RequireShared(t, "AMQP_URL"), Failover: time.Second}
 	require.NoError(t, withDemo(t.Context(), pgtest.URL(t), cfg, func(d *demo) error {
 		var customers sync.WaitGroup
 		defer customers.Wait()

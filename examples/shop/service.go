@@ -12,7 +12,6 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/idempotency"
-	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/webhook"
 )
 
@@ -38,7 +37,7 @@ func serve(ctx context.Context, pool *pgxpool.Pool, cfg config, public, admin ne
 	}
 	defer app.Close()
 
-	placed, paid, brokerErr := openChannels(cfg)
+	placed, paid, brokerErr := openChannels(app, cfg)
 	keys, keysErr := app.Keys(idempotency.Config{Tenant: customer})
 	hooks, hooksErr := app.Webhook(webhook.Config{
 		Name:      "provider",
@@ -54,8 +53,6 @@ func serve(ctx context.Context, pool *pgxpool.Pool, cfg config, public, admin ne
 	app.Consume(ackafter.Consumer{Name: "payments", Source: placed.source, Handler: consumer.JSON(s.charge)})
 	app.Consume(ackafter.Consumer{Name: "ledger", Source: hooks, Handler: consumer.JSON(s.book), Unordered: true})
 	app.Consume(ackafter.Consumer{Name: "shipping", Source: paid.source, Handler: consumer.JSON(s.ship)})
-	app.Publish(placed.publisher, func(c *outbox.Config) { c.Destination = placed.name })
-	app.Publish(paid.publisher, func(c *outbox.Config) { c.Destination = paid.name })
 
 	api := http.NewServeMux()
 	api.Handle("POST /orders", keys.Handle("place-order", s.placeOrder))

@@ -12,7 +12,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
-// broker abstracts RabbitMQ and Kafka for a drill.
+// broker abstracts RabbitMQ, Kafka and the outbox for a drill.
 type broker interface {
 	// variable names the environment variable with the broker's address.
 	variable() string
@@ -39,7 +39,7 @@ type queue interface {
 // reconnectLimit is short, so that workers resume soon after a broker restart.
 const reconnectLimit = 2 * time.Second
 
-var knownBrokers = map[string]broker{"kafka": apacheKafka{}, "rabbitmq": rabbitMQ{}}
+var knownBrokers = map[string]broker{"kafka": apacheKafka{}, "rabbitmq": rabbitMQ{}, BrokerLocal: localOutbox{}}
 
 func brokerNamed(name string) (broker, error) {
 	b, ok := knownBrokers[name]
