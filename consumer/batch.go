@@ -22,9 +22,8 @@ type task struct {
 	late    bool          // a claim found it too old
 	keyWait time.Duration // how long its claim waits for a delayed retry of its key
 
-	transient   transientCounts
-	nextWarnAt  time.Time // when to warn about continuing contention
-	postponedAt time.Time // when it was first postponed in memory
+	history    history
+	nextWarnAt time.Time // when to warn about continuing contention
 
 	failure       *Failure      // set if the next step is to set the message aside
 	err           error         // the cause of failure

@@ -110,6 +110,11 @@ type Config[Tx any] struct {
 	// outside the transaction. Zero means 1 with Handler and 100 with Batch.
 	MaxBatch int
 
+	// RepeatKeys lets Batch receive several messages of a key in one call despite KeepOrder, which
+	// makes a busy key faster. Set it only if the handler applies them all: an UPDATE ... FROM, for
+	// example, changes a row only once. Without KeepOrder, a batch may always repeat keys.
+	RepeatKeys bool
+
 	// MaxTransactions limits this runner's concurrent transactions across all streams. Zero
 	// means the inbox's limit, which for PostgreSQL is one less than the pool size. Set it if
 	// runners share a pool.
@@ -158,6 +163,9 @@ type Config[Tx any] struct {
 	// each shortened randomly by up to a tenth. These retries run from the database, without
 	// the broker. After the last one, the message is set aside permanently and requires operator
 	// action. Nil means 1 minute, 10 minutes, 1 hour and 6 hours. Empty means no delayed retries.
+	//
+	// With KeepOrder, a message that has a key is also tried during delays that exceed both the first
+	// and a minute: by default every 1 to 5 minutes. Those attempts do not count. RetryAfter prevents them.
 	RetryLater []time.Duration
 
 	// RetryPoll is the interval between checks for delayed retries that are due. Zero means 1 s.
@@ -187,9 +195,10 @@ type Config[Tx any] struct {
 	// messages stay in failed_messages.
 	DeadLetter DeadLetter
 
-	// Probe is the backoff between attempts to reach an unavailable database or DeadLetter.
-	// Zero means 100 ms to 5 s. The default Max is 800 ms instead while only the inbox's own
-	// statements fail, and after ErrPossibleOutage.
+	// Probe is the backoff between attempts to reach an unavailable database, DeadLetter or dependency
+	// of the handler. Zero means 100 ms to 5 s. The default Max is 800 ms instead while only the inbox's
+	// own statements fail, and after ErrPossibleOutage. A message that waits for a dependency while
+	// others succeed is tried at intervals of up to 6 times Max.
 	Probe Backoff
 
 	// AckTimeout limits each acknowledgement, each publication to DeadLetter and each call of
@@ -303,6 +312,8 @@ func (c Config[Tx]) withDefaults() Config[Tx] {
 	}
 	return c
 }
+
+func (c Config[Tx]) onePerKey() bool { return c.KeepOrder && c.Batch != nil && !c.RepeatKeys }
 
 // buildHandler validates c, and returns the handler for single messages with its middleware.
 func (c Config[Tx]) buildHandler() (Handler[Tx], error) {

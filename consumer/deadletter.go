@@ -2,10 +2,12 @@ package consumer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
 
+	"github.com/ackafter/ackafter/consumer/internal/attribution"
 	"github.com/ackafter/ackafter/consumer/internal/breaker"
 	"github.com/ackafter/ackafter/consumer/internal/inflight"
 	"github.com/ackafter/ackafter/internal/syncutil"
@@ -42,9 +44,10 @@ const (
 
 // deadLetterPublisher calls Config.DeadLetter with a timeout and panic recovery.
 type deadLetterPublisher struct {
-	destination DeadLetter      // may be nil
-	breaker     breaker.Breaker // pauses the runner while publishing fails
-	history     publishHistory
+	destination DeadLetter          // may be nil
+	breaker     breaker.Breaker     // pauses the runner while publishing fails
+	tracker     attribution.Tracker // its commits are published dead letters
+	failing     remembered[attribution.Pending]
 	timeout     time.Duration
 	calls       *inflight.Set[Message]
 	log         messageLog
@@ -57,11 +60,30 @@ func newDeadLetterPublisher[Tx any](cfg *Config[Tx], calls *inflight.Set[Message
 	}
 }
 
-// publish returns an error that wraps ErrRefused if f itself cannot be published.
+// deadLetterPauseLimit is how long one dead letter may pause the runner with an error that is neither
+// ErrOutage nor a timeout. No other dead letter may exist that could show whether the destination works.
+const deadLetterPauseLimit = 5 * time.Minute
+
+// publish returns an error that wraps ErrRefused if f has a problem of its own, such as a routing key
+// without a binding.
 func (p *deadLetterPublisher) publish(ctx context.Context, f Failure) error {
-	start := p.history.position()
+	key := f.Message.ID + "\x00" + f.Message.Position // the ID may be empty
+	start := p.tracker.Snapshot()
 	err := p.call(ctx, f)
-	return p.history.record(f, start, err)
+	if err == nil {
+		p.tracker.RecordCommit(start)
+		p.failing.forget(key)
+		return nil
+	}
+	pending := p.failing.get(key)
+	p.tracker.RecordFailure(&pending)
+	p.failing.put(key, pending)
+	outage := errors.Is(err, ErrOutage) || errors.Is(err, context.DeadlineExceeded)
+	atFault := pending.Overtaken(start) || (!outage && pending.Waited() > deadLetterPauseLimit)
+	if !atFault || errors.Is(err, ErrRefused) {
+		return err
+	}
+	return fmt.Errorf("%w: publishing this dead letter keeps failing: %w", ErrRefused, err)
 }
 
 func (p *deadLetterPublisher) call(ctx context.Context, f Failure) (err error) {

@@ -15,7 +15,7 @@ import (
 //
 //   - A network error or a client's timeout is an [ErrOutage], so the runner pauses while a schema
 //     registry is unreachable. Wrap ErrOutage yourself for a response such as HTTP 503. If other
-//     messages succeed meanwhile, the error counts as a failed attempt.
+//     messages succeed meanwhile, a network error counts as a failed attempt.
 //   - A request for a URL without a scheme or a host is an [ErrPossibleOutage]. The URL may come
 //     from one message or from the configuration.
 //   - An error marked with ErrOutage, [ErrContention], [RetryAfter] or [Postpone] keeps its meaning.
@@ -39,6 +39,9 @@ func Decode[Tx, T any](decode func(ctx context.Context, m *Message) (T, error), 
 	})
 }
 
+// errDecoderOutage is an ErrOutage that one message may cause, as with a link to a host that is gone.
+var errDecoderOutage = fmt.Errorf("%w", ErrOutage)
+
 func classifyDecodeError(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil, IsPermanent(err), errors.Is(err, ErrOutage), errors.Is(err, ErrContention),
@@ -47,7 +50,7 @@ func classifyDecodeError(ctx context.Context, err error) error {
 	case isIncompleteURL(err):
 		return fmt.Errorf("%w: %w", ErrPossibleOutage, err)
 	case isNetworkError(err):
-		return fmt.Errorf("%w: %w", ErrOutage, err)
+		return fmt.Errorf("%w: %w", errDecoderOutage, err)
 	}
 	return Permanent(err)
 }

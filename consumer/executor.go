@@ -173,15 +173,19 @@ func (e *executor[Tx]) handle(ctx context.Context, tx Tx, batchTx BatchTx[Tx], i
 // setAsideInBatch stores a failed message without rolling back its batch. It returns false
 // if that is not possible, for example because the handler used tx or a retry is due.
 func (e *executor[Tx]) setAsideInBatch(ctx context.Context, tx Tx, inv *invocation, m *Message, err error) bool {
-	res := e.policy.applyPostpone(inv.result(ctx, err), 0)
+	res := inv.result(ctx, err)
 	store, ok := any(tx).(AsideTx)
-	if !ok || inv.stored || !e.policy.stores || ctx.Err() != nil || res.kind != resultFailed || e.policy.retriesImmediately(m.Attempt, res) {
+	if !ok || inv.stored || !e.policy.retriesLater() || ctx.Err() != nil || res.kind != resultFailed {
 		return false
 	}
 	if inv.attempted < len(inv.fresh) && e.checks.sameOrderedKey(m, inv.fresh[inv.attempted]) {
 		return false // the next message must wait behind it
 	}
-	f := e.policy.failure(m, m.Attempt, res)
+	s := e.policy.next(attempt{result: res, m: m, history: new(history)})
+	if s.action != setAside {
+		return false
+	}
+	f := s.failure
 	f.Properties = e.codec.encode(ctx, m, "")
 	if e.policy.goesToDeadLetter(f) || !store.SetAside(f) {
 		return false

@@ -23,16 +23,17 @@ const (
 	// Config.Horizon.
 	ReasonLate Reason = "late"
 	// ReasonBehind means that the message waits until an earlier one with its key succeeds or
-	// is discarded; see Config.KeepOrder.
+	// is discarded; see Config.KeepOrder. It keeps this reason during its immediate attempts.
 	ReasonBehind Reason = "behind"
-	// ReasonWaiting means that the handler returned Postpone.
+	// ReasonWaiting means that the handler returned Postpone or, with Config.KeepOrder, ErrOutage.
 	ReasonWaiting Reason = "waiting"
 	// ReasonCrash means that the process died during Config.CrashLimit attempts.
 	ReasonCrash Reason = "crash"
 	// ReasonTooLarge means that the body exceeds Config.MaxBodyBytes. No attempt was made.
 	ReasonTooLarge Reason = "too_large"
 	// ReasonUnidentified means that the message has no usable ID. It is stored under a generated
-	// ID that begins with "unidentified:". A retry calls Config.MessageID again.
+	// ID that begins with "unidentified:". A retry calls Config.MessageID again. With Config.KeepOrder,
+	// package inbox retries the message by itself once that finds an ID.
 	ReasonUnidentified Reason = "unidentified"
 )
 
@@ -58,6 +59,7 @@ type Failure struct {
 	// operator or for an earlier message with its key.
 	RetryIn time.Duration
 	// Age is the time since the message was first set aside. RetryDue sets it for Postpone's limit.
+	// It should start again when the reason changes from ReasonBehind to another.
 	Age time.Duration
 	// Properties is broker-specific data as a JSON object, or empty; see RawCodec.
 	// A FailureInbox stores it and returns it from RetryDue.
@@ -89,6 +91,11 @@ func (f Failure) Headers() Headers {
 		h = append(h, Header{HeaderTime, []byte(t.UTC().Format(time.RFC3339Nano))})
 	}
 	return h
+}
+
+// uncountedFailure returns the record of a message that is set aside without using up its current attempt.
+func uncountedFailure(m *Message, reason Reason, err error) Failure {
+	return Failure{Message: m, Reason: reason, Error: errorText(err), Attempts: max(m.Attempt-1, 0), RetryIn: noRetry}
 }
 
 // errorText returns the text of err for Failure.Error.

@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,8 +70,8 @@ func (f *fetcher) prepare(t *task) error {
 	reason := ReasonUnidentified
 	err := f.ids.assign(m, &t.sum)
 	t.pastIDLimit = f.missingIDs.onDelivery(err == nil)
-	if err == nil {
-		err = f.assignKey(m)
+	if m.Err == nil {
+		err = cmp.Or(err, f.assignKey(m)) // a message without an ID also keeps its place in its key
 	}
 	if err == nil && f.maxBodyBytes > 0 && len(m.Body) > f.maxBodyBytes {
 		reason = ReasonTooLarge

@@ -33,6 +33,7 @@ type Middleware[Tx any] func(Handler[Tx]) Handler[Tx]
 // cheaper in bulk, such as one CopyFrom.
 //
 // HandleBatch receives 1 to Config.MaxBatch messages, sorted by key and then by delivery.
+// With Config.KeepOrder, it receives one message per key, unless Config.RepeatKeys is set.
 // The rules of [Handler] apply, and ctx covers the whole batch.
 //
 // An error rolls back the batch. Each message is then handled as a batch of one, so that only

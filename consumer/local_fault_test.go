@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -34,25 +36,53 @@ func (f *fixture) trickle(n int) {
 	}
 }
 
-func TestHandlerOutageOfOneMessageCountsIfOthersSucceed(t *testing.T) {
+// Guarantee: I5, I7.
+func TestHandlerOutageOfOneMessageHoldsOnlyItsKey(t *testing.T) {
 	t.Parallel()
 	for _, size := range [][2]int{{1, 1}, {3, 16}} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			onAside(t, func(t *testing.T, f *fixture, in *asideInbox) {
 				f.cfg.Workers = size[0]
 				f.cfg.MaxBatch = size[1]
-				f.cfg.RetryLater = []time.Duration{time.Second}
-				f.cfg.Handler = failingWith(errUnavailable)
-				f.broker.Publish(keyed("k", "bad"), keyed("k", "next"))
+				available := time.Now().Add(2 * time.Minute)
+				f.cfg.Handler = handler(func(ctx context.Context, tx *Tx, m *message) error {
+					assert.Equal(t, 1, m.Attempt)
+					if m.ID == "charge" && time.Now().Before(available) {
+						return errUnavailable
+					}
+					return effect(ctx, tx, m)
+				})
+				f.broker.Publish(keyed("k", "charge"), keyed("k", "ship"))
 				f.start()
 				f.trickle(600)
-				require.Len(t, f.inbox.committed(), 601)
-				require.Len(t, in.setAside(), 1)
-				require.Equal(t, 4, in.setAside()[0].Attempts, "the delayed retry counts too")
-				require.True(t, f.runner.Health().OK())
+				require.Len(t, f.inbox.committed(), 600)
+				advance(30 * time.Second)
+				require.True(t, f.runner.Health().OK(), "also without traffic")
+				require.Contains(t, fmt.Sprint(f.log.aboveDebug()), "WARN message waits for an unavailable dependency")
+				advance(time.Minute)
+				require.Equal(t, []string{"charge", "ship"}, f.inbox.committed()[600:])
+				require.Empty(t, in.setAside())
 			})
 		})
 	}
+}
+
+// The decoder's network error may come from a link in one message, so it must not block a key forever.
+func TestDecoderOutageOfOneMessageCountsIfOthersSucceed(t *testing.T) {
+	onAside(t, func(t *testing.T, f *fixture, in *asideInbox) {
+		f.cfg.Handler = consumer.Decode(func(_ context.Context, m *message) (*message, error) {
+			if m.ID == "bad" {
+				return nil, &net.DNSError{Err: "no such host"}
+			}
+			return m, nil
+		}, effect)
+		f.broker.Publish(msg("bad"))
+		f.start()
+		advance(time.Hour)
+		require.Empty(t, in.setAside())
+		f.trickle(10)
+		require.Len(t, in.setAside(), 1)
+	})
 }
 
 // Storing a message without an ID is a commit, but shows nothing about the handler's dependency.

@@ -65,11 +65,10 @@ func (n *notifier) end(ctx context.Context, span *observerSpan, err error) {
 
 // failed reports res if it is a failed transaction.
 func (n *notifier) failed(ctx context.Context, res result) {
-	transient := res.kind == resultContention || res.kind == resultPossibleOutage || res.kind == resultOutage
-	if !transient && (res.kind != resultFailed || res.postpone != 0) {
+	if !res.isUncounted() && (res.kind != resultFailed || res.isPostponed()) {
 		return
 	}
-	n.outcomes.addFailedAttempt(res.failedMessage, res.err, !transient)
+	n.outcomes.addFailedAttempt(res.failedMessage, res.err, !res.isUncounted())
 	if n.observer.Failed != nil {
 		n.observe(ctx, func() { n.observer.Failed(ctx, res.err) })
 	}

@@ -49,16 +49,18 @@ func (db *dbAccess) acquire(exclusive bool, stop <-chan struct{}) (txPermit, boo
 	return txPermit{db, slot, probe}, ok
 }
 
-// probationAfter returns the value of db.probation for an outage that ended an attempt with err.
-func (db *dbAccess) probationAfter(err, handlerErr error) time.Duration {
-	switch {
-	case handlerErr == nil && !errors.Is(err, ErrOutcomeUnknown): // neither a handler nor a commit failed
-		return 0
-	case errors.Is(handlerErr, ErrOutage): // the handler's dependency may be slow to fail
-		return db.handlerTimeout
-	}
-	// Perhaps only one connection was lost, so other workers must not wait for a slow handler.
-	return min(db.maxProbeDelay, db.handlerTimeout)
+const (
+	// timeSlice is how long a session may continue while others wait for a permit.
+	timeSlice = 20 * time.Millisecond
+	// maxSessionAge ends every session, so that the pool can replace the connection and new
+	// transactions pick up changed server defaults, such as read-only mode.
+	maxSessionAge = time.Second
+)
+
+// mayContinue reports whether a session may begin another transaction with the same permit.
+func (db *dbAccess) mayContinue(began time.Time) bool {
+	age := time.Since(began)
+	return !db.breaker.Tripped() && age <= maxSessionAge && (age <= timeSlice || !db.limiter.HasWaiters())
 }
 
 // txPermit is the right to run one transaction at a time until release. The holder records
@@ -82,21 +84,24 @@ func (p txPermit) trips() int64   { return p.db.breaker.Trips() }
 // outageSince reports whether the database was unavailable at any time since p.trips returned trips.
 func (p txPermit) outageSince(trips int64) bool { return p.db.breaker.Tripped() || p.trips() != trips }
 
-// recordResult records what an attempt shows about the database.
-func (p txPermit) recordResult(res result, batched bool) {
+// recordStep records what a failed attempt at a single message shows about the database.
+func (p txPermit) recordStep(s step) {
+	switch {
+	case s.action == awaitBreaker:
+		p.recordOutage(s.result)
+	case s.lostInHandler, s.lostInCommit: // the message caused the outage, and no other may be left to probe
+		p.resume()
+	case s.kind != resultUnavailable:
+		p.recordSuccess()
+	}
+}
+
+// recordResult records what any other attempt shows. A failed batch is inconclusive until its messages
+// run separately.
+func (p txPermit) recordResult(res result) {
 	switch res.kind {
 	case resultOutage:
-		if !res.othersSucceed || p.probe != 0 { // one message's problem must not pause the others
-			p.recordOutage(res.err, res.handlerErr)
-		}
-	case resultFailed:
-		switch {
-		case batched: // inconclusive until the messages run separately
-		case res.lostInHandler: // the message caused the outage, and no other may be left to probe
-			p.resume()
-		default:
-			p.recordSuccess()
-		}
+		p.recordOutage(res)
 	case resultSettled, resultContention, resultPossibleOutage, resultRejected:
 		p.recordSuccess()
 	}
@@ -122,7 +127,8 @@ func (p txPermit) recordRead() {
 
 // recordOutage starts or extends a pause. If the database is only out of connections, it
 // lowers the concurrency instead.
-func (p txPermit) recordOutage(err, handlerErr error) {
+func (p txPermit) recordOutage(res result) {
+	err := res.err
 	db := p.db
 	if errors.Is(err, ErrNoCapacity) && p.probe == 0 && db.limiter.Shrink() {
 		if db.capacityWarning.allow() {
@@ -130,23 +136,13 @@ func (p txPermit) recordOutage(err, handlerErr error) {
 		}
 		return
 	}
-	db.probation.Store(int64(db.probationAfter(err, handlerErr)))
+	var probation time.Duration
+	switch {
+	case res.kind == resultUnavailable: // the handler's dependency may be slow to fail
+		probation = db.handlerTimeout
+	case res.lostInHandler, errors.Is(err, ErrOutcomeUnknown): // perhaps only one connection was lost
+		probation = min(db.maxProbeDelay, db.handlerTimeout)
+	}
+	db.probation.Store(int64(probation))
 	db.breaker.Trip(p.probe, err)
-}
-
-// isolateOutage prepares to find out whether an outage that the handler reported affects only
-// some messages. The one that reported it runs alone from now on, and makes room for others.
-func (w *worker[Tx]) isolateOutage(b *batch, res result) {
-	reporter := b.taskOf(res.failedMessage)
-	if len(b.tasks) == 1 {
-		reporter = b.tasks[0]
-	}
-	if reporter != nil {
-		reporter.maxBatch = 1
-		w.stream.queue.Lend(reporter)
-		return
-	}
-	for _, t := range b.tasks {
-		t.maxBatch = (len(b.tasks) + 1) / 2
-	}
 }

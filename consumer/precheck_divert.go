@@ -25,11 +25,6 @@ const (
 // diversions has an entry for each diverted message of a batch.
 type diversions map[*Message]diversion
 
-// failure returns the record with which m is set aside.
-func (d diversion) failure(m *Message) Failure {
-	return Failure{Message: m, Reason: d.reason, Error: errorText(d.err), Attempts: max(m.Attempt-1, 0), RetryIn: noRetry}
-}
-
 // errRegroup rolls back a batch that has messages for the handler and others. The worker requeues them,
 // and the next batches have only one kind. The runner decides by the invocation, not by this error.
 var errRegroup = errors.New("the batch is rolled back, because some of its messages must wait or be set aside")
@@ -53,7 +48,7 @@ func (e *executor[Tx]) divertAll(ctx context.Context, tx Tx, inv *invocation) bo
 	}
 	for _, m := range inv.fresh {
 		d := inv.diverted[m]
-		f := d.failure(m)
+		f := uncountedFailure(m, d.reason, d.err)
 		f.Properties = e.codec.encode(ctx, m, "")
 		if store, ok := any(batchTx.For(m)).(AsideTx); !ok || !store.SetAside(f) {
 			d.step = setAsideAlone

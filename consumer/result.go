@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/ackafter/ackafter/consumer/internal/inflight"
 )
@@ -18,7 +17,8 @@ const (
 	resultFailed                           // count the attempt, then retry or set aside
 	resultContention                       // blocked by another transaction: retry soon
 	resultOutage                           // the database is unavailable: pause
-	resultPossibleOutage                   // park until other messages show whose fault it is
+	resultPossibleOutage                   // the library cannot tell whether the message is at fault
+	resultUnavailable                      // the handler reports an outage of one of its dependencies
 	resultRejected                         // must not be attempted: set aside
 	resultRequeue                          // not attempted, because a message must run exclusively
 	resultCanceled                         // interrupted by shutdown: leave unacknowledged
@@ -40,13 +40,10 @@ type result struct {
 	fresh         []*Message    // the messages that were claimed as new
 	unconfirmed   batchFailures // stored if a commit of unknown outcome succeeded
 
-	permanent     bool          // resultFailed: do not retry
-	postpone      time.Duration // resultFailed: if positive, wait without counting the attempt
-	reason        Reason        // resultRejected
-	lostInHandler bool          // resultOutage: the connection was lost while the handler ran
-	lostInCommit  bool          // resultOutage: the connection was lost after the handler succeeded
-	handlerErr    error         // resultOutage: what the handler returned
-	othersSucceed bool          // resultOutage: the handler reports it for this message, but not for others
+	permanent     bool   // resultFailed: do not retry
+	reason        Reason // resultRejected
+	lostInHandler bool   // resultOutage: the connection was lost while the handler ran
+	lostInCommit  bool   // resultOutage: the connection was lost after the handler succeeded
 }
 
 // batchFailure is a message that is set aside in the transaction of its batch.
@@ -113,11 +110,12 @@ func (inv *invocation) result(ctx context.Context, err error) result {
 	switch {
 	case ctx.Err() != nil:
 		return result{kind: resultCanceled, err: err}
-	case is(ErrPossibleOutage):
+	case is(ErrPossibleOutage), is(errDecoderOutage):
 		return result{kind: resultPossibleOutage, err: err}
+	case is(ErrOutage) && errors.Is(inv.handlerErr, ErrOutage):
+		return result{kind: resultUnavailable, err: err}
 	case is(ErrOutage): // takes precedence over a timeout, which it may have caused
-		return result{kind: resultOutage, err: err, handlerErr: inv.handlerErr,
-			lostInHandler: inv.handlerErr != nil && !errors.Is(inv.handlerErr, ErrOutage), lostInCommit: inv.began && inv.handlerErr == nil}
+		return result{kind: resultOutage, err: err, lostInHandler: inv.handlerErr != nil, lostInCommit: inv.began && inv.handlerErr == nil}
 	case inv.timeoutErr != nil && (len(inv.fresh) > 1 || inv.permit.outageSince(inv.tripsAtStart)): // not clearly one message's fault
 		return result{kind: resultContention, err: inv.timeoutErr}
 	case inv.timeoutErr != nil && errors.Is(err, ErrHandlerTimeout): // the inbox may have added detail
@@ -128,6 +126,16 @@ func (inv *invocation) result(ctx context.Context, err error) result {
 		return result{kind: resultContention, err: err}
 	}
 	return result{kind: resultFailed, err: err, permanent: IsPermanent(err)}
+}
+
+// isUncounted reports whether the attempt failed for a reason that is normally not the message's fault.
+func (r result) isUncounted() bool {
+	return r.kind == resultContention || r.kind == resultOutage || r.kind == resultPossibleOutage || r.kind == resultUnavailable
+}
+
+// isPostponed reports whether the handler returned Postpone.
+func (r result) isPostponed() bool {
+	return r.kind == resultFailed && !r.permanent && errors.As(r.err, new(*postponedError))
 }
 
 // leavesMessagesWaiting reports whether the messages stay in memory while others are handled.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer/internal/batchsize"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // retryGroup is what the retry pollers of one runner share.
@@ -20,18 +21,19 @@ type retryGroup struct {
 	draining                 atomic.Bool // the latest retry came from a backlog
 	batchSize                batchsize.Controller
 	leader                   chan struct{} // holds a value while there is a leader
+	due                      chan struct{} // see pollAfter
 	unpublished              unpublishedSet
+	histories                remembered[history] // by message ID
 
 	mu       sync.Mutex
 	nextPoll time.Time
-	counts   map[string]*transientCounts // by message ID
 }
 
 // maxPollers bounds the goroutines of a runner whose pool is practically unlimited.
 const maxPollers = 256
 
 func newRetryGroup(workers, maxTransactions, maxBatch int) *retryGroup {
-	g := &retryGroup{size: workers, workers: workers, maxTransactions: maxTransactions, leader: make(chan struct{}, 1)}
+	g := &retryGroup{size: workers, workers: workers, maxTransactions: maxTransactions, leader: make(chan struct{}, 1), due: make(chan struct{}, 1)}
 	g.batchSize.Max = maxBatch
 	if maxTransactions > 0 {
 		g.size = min(maxTransactions, max(workers, maxPollers))
@@ -70,21 +72,17 @@ func (g *retryGroup) delayNextLeader(delay time.Duration) {
 	g.nextPoll = time.Now().Add(delay)
 }
 
-// withCounts calls use under the lock with the transient errors of a message.
-func (g *retryGroup) withCounts(id string, use func(*transientCounts)) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.counts == nil || len(g.counts) > maxRemembered {
-		g.counts = map[string]*transientCounts{}
-	}
-	if g.counts[id] == nil {
-		g.counts[id] = &transientCounts{}
-	}
-	use(g.counts[id])
+// pollAfter ends the sleep of one poller after delay, when a message that was just stored is due.
+func (g *retryGroup) pollAfter(delay time.Duration) {
+	time.AfterFunc(delay, func() { syncutil.Signal(g.due) })
 }
 
-func (g *retryGroup) forgetCounts(id string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delete(g.counts, id)
+// sleep waits for delay or for pollAfter. It returns false if ctx is canceled first.
+func (g *retryGroup) sleep(ctx context.Context, delay time.Duration) bool {
+	select {
+	case <-time.After(delay):
+	case <-g.due:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
 }

@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"testing"
@@ -38,17 +39,62 @@ func TestLongRetryAfter(t *testing.T) {
 		"no retries later": {Config[int]{RetryLater: []time.Duration{}}, 0},
 		"dead letters":     {Config[int]{RetryLater: []time.Duration{}, DeadLetter: nopDeadLetter{}}, 30 * time.Second},
 	} {
-		p := newRetryPolicy(c.cfg.withDefaults(), true)
-		require.Equal(t, c.wait > 0, p.retriesImmediately(1, failure), name)
-		if c.wait > 0 {
-			require.Equal(t, c.wait, p.delay(1, failure.err), name)
-			continue
-		}
-		require.Equal(t, time.Hour, p.failure(&Message{}, 1, failure).RetryIn, name)
+		s := stepAfter(c.cfg, 1, failure)
+		require.Equal(t, c.wait > 0, s.action == retry, name)
+		require.Equal(t, cmp.Or(c.wait, time.Hour), s.failure.RetryIn, name)
 	}
-	for attempt, forGood := range map[int]bool{2: false, 3: true} { // delayed retries
-		p := newRetryPolicy(Config[int]{RetryLater: []time.Duration{}}.withDefaults(), true)
-		require.Equal(t, forGood, p.failure(&Message{}, attempt, result{kind: resultFailed, err: errors.New("no")}).ForGood())
+	for attempt, forGood := range map[int]bool{2: false, 3: true} {
+		s := stepAfter(Config[int]{RetryLater: []time.Duration{}}, attempt, result{kind: resultFailed, err: errors.New("no")})
+		require.Equal(t, forGood, s.failure.ForGood())
+	}
+}
+
+func policyOf(cfg Config[int]) *retryPolicy {
+	cfg.Inbox = storingInbox{}
+	cfg = cfg.withDefaults()
+	return newRetryPolicy(&cfg, cfg.Probe, messageLog{cfg.Logger})
+}
+
+func stepAfter(cfg Config[int], n int, res result) step {
+	return policyOf(cfg).next(attempt{result: res, m: &Message{ID: "a", Attempt: n}, history: new(history)})
+}
+
+type storingInbox struct {
+	Inbox[int]
+	FailureInbox[int]
+}
+
+// A message that blocks its key is tried often, but reaches its last attempt no sooner than another.
+func TestExtraAttemptsKeepTheSchedule(t *testing.T) {
+	t.Parallel()
+	const schedule = 7*time.Hour + 11*time.Minute
+	for name, c := range map[string]struct {
+		keepOrder bool
+		key       string
+		err       error
+		extra     bool
+	}{
+		"blocks its key": {true, "k", errors.New("no"), true},
+		"no key":         {true, "", errors.New("no"), false},
+		"unordered":      {false, "k", errors.New("no"), false},
+		"RetryAfter":     {true, "k", RetryAfter(time.Second, errors.New("no")), false},
+	} {
+		p := policyOf(Config[int]{KeepOrder: c.keepOrder})
+		f := Failure{Reason: ReasonFailed, Attempts: 2}
+		var age time.Duration
+		runs := 0
+		for ; !f.ForGood(); runs++ {
+			age += f.RetryIn
+			f.Age = age
+			m := &Message{Key: []byte(c.key), Attempt: f.Attempts + 1}
+			f = p.next(attempt{result: result{kind: resultFailed, err: c.err}, m: m, history: new(history), stored: &f}).failure
+			if c.extra {
+				require.LessOrEqual(t, f.RetryIn, min(max(age/4, time.Minute), 5*time.Minute), name)
+			}
+		}
+		require.Equal(t, 7, f.Attempts, name)
+		require.Equal(t, c.extra, runs > 5, name)
+		require.InEpsilon(t, schedule, age, 0.1, name)
 	}
 }
 
@@ -113,7 +159,7 @@ func TestUnidentifiedIDs(t *testing.T) {
 
 func TestSetAsidePolicy(t *testing.T) {
 	t.Parallel()
-	p := retryPolicy{immediateAttempts: 3, backoff: Backoff{Min: time.Second, Max: time.Minute}, delays: []time.Duration{time.Hour, 2 * time.Hour}}
+	cfg := Config[int]{Retry: Backoff{Min: time.Second, Max: time.Minute}, RetryLater: []time.Duration{time.Hour, 2 * time.Hour}}
 	fails := result{kind: resultFailed, err: errors.New("no")}
 	asks := func(d time.Duration) result { return result{kind: resultFailed, err: RetryAfter(d, errors.New("no"))} }
 	final := result{kind: resultFailed, err: Permanent(errors.New("no")), permanent: true}
@@ -140,13 +186,12 @@ func TestSetAsidePolicy(t *testing.T) {
 		"asks when there is no more":   {attempt: 5, res: asks(time.Hour), reason: ReasonFailed, min: noRetry, max: noRetry},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, c.holds, p.retriesImmediately(c.attempt, c.res))
+			s := stepAfter(cfg, c.attempt, c.res)
+			require.Equal(t, c.holds, s.action == retry)
 			if c.holds {
 				return
 			}
-			m := &Message{ID: "a"}
-			f := p.failure(m, c.attempt, c.res)
-			require.Same(t, m, f.Message)
+			f := s.failure
 			require.Equal(t, c.reason, f.Reason)
 			require.Equal(t, c.attempt, f.Attempts)
 			require.Equal(t, c.res.err.Error(), f.Error)

@@ -20,7 +20,6 @@ type worker[Tx any] struct {
 	db          *dbAccess
 	executor    *executor[Tx]
 	policy      *retryPolicy
-	transient   *transientPolicy
 	deadLetters *deadLetterPublisher
 	codec       propertiesCodec
 	notifier    *notifier
@@ -43,14 +42,6 @@ type workerSession[Tx any] struct {
 	nextBatch *batch // may be claimed in the same round trip as the current commit
 	ackTimer  syncutil.Timer
 }
-
-const (
-	// timeSlice is how long a session may continue while other workers wait for a permit.
-	timeSlice = 20 * time.Millisecond
-	// maxSessionAge ends every session, so that the pool can replace the connection and new
-	// transactions pick up changed server defaults, such as read-only mode.
-	maxSessionAge = time.Second
-)
 
 // run processes batches until the stream stops, which cancels streamCtx. Attempts use ctx.
 func (w *worker[Tx]) run(streamCtx, ctx context.Context) {
@@ -133,7 +124,7 @@ func (w *worker[Tx]) processBatch(ctx context.Context, b *batch) (setAside batch
 	next := w.session.nextBatch
 	next.reset()
 	b.began = time.Now()
-	b.snapshot = w.transient.tracker.Snapshot()
+	b.snapshot = w.policy.tracker.Snapshot()
 	res := w.attempt(ctx, b)
 	if slices.ContainsFunc(b.tasks, func(t *task) bool { return t.marked }) {
 		w.session.Close(ctx) // clearing the markers needs a connection, and the pool may have only one
@@ -228,11 +219,7 @@ func (w *worker[Tx]) pipelinedClaim() []*Message {
 
 // fillNextBatch takes the session's next messages, unless the session should end.
 func (w *worker[Tx]) fillNextBatch() {
-	if w.rate != nil || w.stream.stopped() || w.db.breaker.Tripped() || w.deadLetters.breaker.Tripped() {
-		return
+	if w.rate == nil && !w.stream.stopped() && !w.deadLetters.breaker.Tripped() && w.db.mayContinue(w.session.began) {
+		w.stream.fill(w.session.nextBatch)
 	}
-	if age := time.Since(w.session.began); age > maxSessionAge || (age > timeSlice && w.db.limiter.HasWaiters()) {
-		return
-	}
-	w.stream.fill(w.session.nextBatch)
 }

@@ -3,7 +3,6 @@ package consumer
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/syncutil"
@@ -22,9 +21,9 @@ func (w *worker[Tx]) reject(t *task, reason Reason, err error) {
 // markRejected makes setting t aside its next step. The caller requeues it.
 func (w *worker[Tx]) markRejected(t *task, reason Reason, err error) {
 	m := *t.m
-	attempts := max(m.Attempt-1, 0)
+	f := uncountedFailure(&m, reason, err)
 	if reason == ReasonMismatch { // it is stored under a derived ID, which has had no attempts
-		attempts = 0
+		f.Attempts = 0
 		if t.failure != nil { // the ID derived earlier is taken too, so derive another from it
 			m.ID = t.failure.Message.ID
 		}
@@ -32,15 +31,8 @@ func (w *worker[Tx]) markRejected(t *task, reason Reason, err error) {
 			m.ID = mismatchID(&m)
 		}
 	}
-	t.failure = &Failure{Message: &m, Reason: reason, Error: errorText(err), Attempts: attempts, RetryIn: noRetry}
-	t.err = err
-}
-
-// scheduleSetAside requeues t, so that a worker calls setAside outside of any session.
-func (w *worker[Tx]) scheduleSetAside(t *task, f Failure, cause error) {
 	t.failure = &f
-	t.err = cause
-	w.stream.queue.RequeueAfter(t, 0)
+	t.err = err
 }
 
 // setAside stores or publishes t.failure, then acknowledges the message. The caller must
@@ -80,18 +72,6 @@ func (w *worker[Tx]) setAside(ctx context.Context, t *task) {
 	}
 }
 
-// recordDeadLetter tells an inbox with a timeline about f. Dead letters do not depend on the database,
-// so a failure is only logged.
-func (w *worker[Tx]) recordDeadLetter(ctx context.Context, f Failure) {
-	recorder, ok := w.inbox.(deadLetterRecorder)
-	if !ok {
-		return
-	}
-	if err := recorder.RecordDeadLetter(ctx, w.subscriber, f); err != nil {
-		w.log.warn(ctx, "a dead letter was published, but is missing from the timeline", err)
-	}
-}
-
 // store writes t.failure to failed_messages. It returns zero unless t can be acknowledged.
 func (w *worker[Tx]) store(ctx context.Context, t *task) Verdict {
 	permit, ok := w.db.acquire(false, w.stream.stop)
@@ -108,9 +88,6 @@ func (w *worker[Tx]) store(ctx context.Context, t *task) Verdict {
 	case err == nil && verdict == Mismatch:
 		w.reject(t, ReasonMismatch, ErrMismatch)
 	case err == nil:
-		if verdict == SetAside {
-			w.transient.commits.Add(1)
-		}
 		if verdict == Duplicate && t.commitUnknown { // the earlier commit succeeded
 			return SetAside
 		}
@@ -124,46 +101,10 @@ func (w *worker[Tx]) store(ctx context.Context, t *task) Verdict {
 		w.stream.queue.RequeueAfter(t, contentionBackoff.delay(1))
 	default: // treat unknown errors as an outage, so that no message is dropped
 		t.commitUnknown = t.commitUnknown || errors.Is(err, ErrOutcomeUnknown)
-		permit.recordOutage(err, nil)
+		permit.recordOutage(result{err: err})
 		w.stream.queue.RequeueAfter(t, 0)
 	}
 	return 0
-}
-
-// publishDeadLetter publishes t.failure, retrying through outages. It returns zero unless
-// the broker confirmed it.
-func (w *worker[Tx]) publishDeadLetter(ctx context.Context, t *task) Verdict {
-	circuit := &w.deadLetters.breaker
-	first := !t.publishTried
-	t.publishTried = true
-	if first && circuit.Tripped() {
-		return w.publishDuringOutage(ctx, t)
-	}
-	for {
-		token, ok := circuit.Allow(w.stream.stop)
-		if !ok {
-			circuit.ResetIfIdle()
-			return 0
-		}
-		err := w.deadLetters.publish(ctx, *t.failure)
-		switch {
-		case err == nil:
-			circuit.Success(token)
-			return SetAside
-		case ctx.Err() != nil:
-			circuit.Cancel(token)
-			circuit.ResetIfIdle()
-			return 0
-		case errors.Is(err, ErrRefused):
-			circuit.Success(token)
-			w.handleRefusal(ctx, t, err)
-			return 0
-		}
-		circuit.Trip(token, fmt.Errorf("dead letters: %w", err))
-		if other := w.takeUntriedDeadLetter(); other != nil { // the other workers may all be waiting
-			w.setAside(ctx, other)
-		}
-	}
 }
 
 // refusedBackoff is long, because ErrRefused requires operator action.

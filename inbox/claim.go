@@ -139,3 +139,11 @@ func (c *claim) each(f func(n int, m *consumer.Message, isFresh bool)) {
 func hashesDiffer(a, b []byte) bool {
 	return len(a) > 0 && len(b) > 0 && !bytes.Equal(a, b)
 }
+
+func idsOf(ms []*consumer.Message) []string {
+	ids := make([]string, len(ms))
+	for i, m := range ms {
+		ids[i] = m.ID
+	}
+	return ids
+}

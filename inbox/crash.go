@@ -26,7 +26,7 @@ func (in *Inbox) BeginAttempts(ctx context.Context, subscriber string, ids []str
 			return nil
 		})
 		return err
-	}, in.attempts.begin, subscriber, once, runner, alone); err != nil {
+	}, beginAttemptsSQL, subscriber, once, runner, alone); err != nil {
 		return nil, fmt.Errorf("inbox: note an attempt: %w: %w", outageOf(err), err)
 	}
 	for _, id := range ids {
@@ -39,7 +39,7 @@ func (in *Inbox) BeginAttempts(ctx context.Context, subscriber string, ids []str
 func (in *Inbox) EndAttempts(ctx context.Context, subscriber string, ids []string) error {
 	ctx, cancel := context.WithTimeout(ctx, in.cfg.CommitTimeout)
 	defer cancel()
-	if err := in.queryReadCommitted(ctx, func(pgx.Rows) error { return nil }, in.attempts.end, subscriber, ids); err != nil {
+	if err := in.queryReadCommitted(ctx, func(pgx.Rows) error { return nil }, endAttemptsSQL, subscriber, ids); err != nil {
 		return fmt.Errorf("inbox: clear the crash marker of an attempt: %w: %w", consumer.ErrOutage, err)
 	}
 	return nil
@@ -51,30 +51,20 @@ func (in *Inbox) queryReadCommitted(ctx context.Context, read func(pgx.Rows) err
 	return pgtx.WithConn(ctx, in.pool, func(conn *pgxpool.Conn) error {
 		var b pgx.Batch
 		b.Queue("begin isolation level read committed")
-		b.Queue(sql, args...).Query(read)
+		b.Queue(in.expand(sql), args...).Query(read)
 		b.Queue("commit")
 		return conn.SendBatch(ctx, &b).Close()
 	})
 }
 
-// attemptStatements is the SQL on begun_attempts.
-type attemptStatements struct {
-	// begin takes (subscriber, ids, runner, alone). For each ID it returns the number of other
-	// runners that began an attempt.
-	begin string
-	end   string // takes (subscriber, ids)
-}
-
-func newAttemptStatements(cfg Config) attemptStatements {
-	table := pgx.Identifier{cfg.Schema, "begun_attempts"}.Sanitize()
-	return attemptStatements{
-		begin: `insert into ` + table + ` as a (subscriber_id, message_id, attempts, runner)
+// beginAttemptsSQL marks the IDs $2 for the runner $3, which runs alone if $4 is true. For each ID it
+// returns the number of other runners that began an attempt.
+const beginAttemptsSQL = `insert into {begun} as a (subscriber_id, message_id, attempts, runner)
 select $1::text, id, 1, $3::text from unnest($2::text[]) id order by id
 on conflict (subscriber_id, message_id) do update
 set attempts = a.attempts + (a.runner <> excluded.runner and $4::bool)::int,
 	runner = case when $4::bool then excluded.runner else a.runner end,
 	begun_at = now()
-returning message_id, attempts - (runner = $3::text)::int`,
-		end: `delete from ` + table + ` where subscriber_id = $1::text and message_id = any ($2::text[])`,
-	}
-}
+returning message_id, attempts - (runner = $3::text)::int`
+
+const endAttemptsSQL = `delete from {begun} where subscriber_id = $1::text and message_id = any ($2::text[])`

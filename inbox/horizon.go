@@ -74,10 +74,7 @@ func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Atte
 // selecting the records returns more rows than there are IDs. Otherwise the newer deletions do not
 // concern these messages, and the snapshot's outdated cutoff is good enough.
 func (in *Inbox) checkNotReplaced(ctx context.Context, tx pgx.Tx, attempt txguard.Attempt) error {
-	ids := make([]string, len(attempt.Messages))
-	for i, m := range attempt.Messages {
-		ids[i] = m.ID
-	}
+	ids := idsOf(attempt.Messages)
 	tag, err := tx.Exec(ctx, in.sql.lookup, pgx.QueryExecModeDescribeExec, attempt.Subscriber, ids)
 	if err == nil && tag.RowsAffected() > int64(len(ids)) {
 		return fmt.Errorf("inbox: %w: retention deleted the record of a message during its claim", consumer.ErrContention)

@@ -2,6 +2,7 @@ package inbox
 
 import (
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -25,12 +26,8 @@ type Inbox struct {
 	budget          *pgtx.Budget
 	cfg             Config
 	sql             statements
-	failed          failureStatements
-	attempts        attemptStatements
-	order           orderStatements
-	backlog         drainStatements
+	placeholders    *strings.Replacer
 	cutoff          cutoffStatements
-	sweeps          sweepSchedule
 	pendingReleases leaseList
 	duplicates      duplicateBuffer
 	layout          atomic.Pointer[layout.Layout] // set by Check
@@ -71,8 +68,8 @@ func NewWithConfig(pool *pgxpool.Pool, cfg Config) (*Inbox, error) {
 		return nil, err
 	}
 	conn := pool.Config().ConnConfig
-	return &Inbox{pool: pool, budget: pgtx.BudgetOf(pool), cfg: cfg, sql: newStatements(cfg), failed: newFailureStatements(cfg),
-		attempts: newAttemptStatements(cfg), order: newOrderStatements(cfg), backlog: newDrainStatements(cfg), cutoff: newCutoffStatements(cfg),
+	r := placeholders(cfg)
+	return &Inbox{pool: pool, budget: pgtx.BudgetOf(pool), cfg: cfg, sql: newStatements(r), placeholders: r, cutoff: newCutoffStatements(cfg),
 		checkpoints: checkpointtable.New(pool, cfg.Schema),
 		layoutGuard: layout.NewGuard(cfg.Schema), prepares: prepares(conn), canDefer: prepares(conn) && conn.Tracer == nil}, nil
 }
@@ -112,8 +109,8 @@ func OnNotice(conn *pgconn.PgConn, n *pgconn.Notice) { pgtx.OnNotice(conn, n) }
 // subscriberState is what an Inbox remembers about one subscriber between transactions.
 // It is safe for concurrent use.
 type subscriberState struct {
-	due      dueList
-	plan     drainPlan
+	plan     retryPlan
+	sweeper  sweeper
 	sequence sequenceCheck
 
 	exactHorizon atomic.Pointer[horizon.Exact] // set by Check
@@ -127,7 +124,7 @@ type subscriberState struct {
 func (in *Inbox) stateOf(subscriber string) *subscriberState {
 	state, ok := in.subscribers.Load(subscriber)
 	if !ok {
-		state, _ = in.subscribers.LoadOrStore(subscriber, new(subscriberState))
+		state, _ = in.subscribers.LoadOrStore(subscriber, &subscriberState{plan: retryPlan{reserved: map[string]bool{}}})
 	}
 	return state.(*subscriberState)
 }

@@ -2,30 +2,40 @@ package inbox
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
-	"fmt"
-	"time"
+	"maps"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 	"github.com/ackafter/ackafter/internal/recovery"
 )
 
-// retrySession runs one delayed retry of a message from failed_messages.
+type (
+	drainRequest = recovery.Drain[consumer.Failure]
+	applyFunc    = func(ctx context.Context, tx pgx.Tx, f consumer.Failure) error
+	failedFunc   = func(f *consumer.Failure, err error, remove func() error) consumer.Disposition
+)
+
+// retrySession retries messages from failed_messages, one retryBatch per transaction.
+//
+// A single retry has a lease, which counts crashes and costs a second transaction. A backlog takes none,
+// and so needs as few round trips as new messages: each commit also takes the next batch. If the process
+// dies then, the rows of its batch get a lease for their next retry; see sql_retry.go.
 type retrySession struct {
 	*session
-	// savepoint undoes the handler's work while the message stays locked. Its name is random, so that
-	// a handler cannot shadow it.
-	savepoint   string
-	xid         string // the transaction that locked the message
-	reservedKey string // see dueList.reserve
-	outOfTurn   bool   // the message was chosen because a later one with its key is overdue
-	// lockLost is set if that transaction ended early, so another worker may have finished the message.
+	request *drainRequest
+	plan    *retryPlan
+	batch   *retryBatch       // in the open transaction, or nil
+	rest    []*chain          // whose keys the session has reserved, apart from those of batch
+	touched map[string][]byte // keys whose next message Close unblocks
+
+	// savepoint undoes the handler's work while a leased message stays locked.
+	savepoint string
+	// lockLost is set if the transaction ended early, so another worker may have finished the message.
 	lockLost       bool
 	endedByHandler bool // the handler's SQL ended it, and may have committed the removal
 }
@@ -34,189 +44,159 @@ type retrySession struct {
 func (in *Inbox) RetryDue(ctx context.Context, subscriber string,
 	apply func(ctx context.Context, tx pgx.Tx, f consumer.Failure) error,
 	failed func(f *consumer.Failure, err error, remove func() error) consumer.Disposition) (*consumer.Failure, error) {
-	if s := in.drain(ctx, subscriber, recovery.DrainOf[consumer.Failure](ctx)); s != nil {
-		return s.retry(ctx, apply, failed)
+	s := in.retrySessionFor(ctx, subscriber)
+	defer func() {
+		if s.request.Next != s {
+			s.Close(ctx)
+		}
+	}()
+	if s.batch == nil {
+		if err := s.start(ctx); err != nil || s.batch == nil {
+			return nil, err
+		}
 	}
-	s := &retrySession{session: in.newSession(subscriber)}
+	return s.retry(ctx, apply, failed)
+}
+
+// retrySessionFor returns the session that the previous call has left with the next batch, or a new one.
+func (in *Inbox) retrySessionFor(ctx context.Context, subscriber string) *retrySession {
+	request := recovery.DrainOf[consumer.Failure](ctx)
+	if request == nil { // the caller is no runner, and gets one message under a lease
+		request = new(drainRequest)
+	}
+	if s, ok := request.Next.(*retrySession); ok && s.in == in && s.subscriber == subscriber {
+		request.Next = nil
+		return s
+	}
+	s := &retrySession{session: in.newSession(subscriber), request: request, touched: map[string][]byte{}}
+	s.plan = &s.state.plan
 	s.runsHandlers = true
-	defer s.Close(ctx)
-	defer func() { s.state.due.release(s.reservedKey) }()
-	f, err := s.take(ctx)
-	if err != nil || f == nil {
-		return nil, err
-	}
-	if err = s.remove(ctx, f); err == nil {
-		err = s.run(ctx, f, apply)
-	}
-	d := consumer.Removed
-	if err != nil {
-		d = s.askRunner(ctx, f, err, failed)
-		if d == consumer.Undone && s.outOfTurn {
-			s.state.due.deferKey(s.reservedKey)
+	s.encoder.MinTimeLeft = in.cfg.CommitTimeout
+	return s
+}
+
+// retry runs the session's batch. If it has taken another, it leaves the session in request.Next.
+func (s *retrySession) retry(ctx context.Context, apply applyFunc, failed failedFunc) (*consumer.Failure, error) {
+	b := s.batch
+	s.batch = nil
+	fs := b.failures()
+	for _, c := range b.chains {
+		if c.key != "" && (s.request.KeepOrder || b.leased) {
+			s.touched[c.key] = b.keyOf(c)
 		}
-		if stored := s.store(ctx, f, d); stored != nil {
-			in.pendingReleases.add(lease{subscriber, f.Message.ID})
-			return f, stored
-		}
-		_ = s.checkLeakedSettings(ctx, err) // discards the connection if its settings caused err
 	}
-	if err == nil {
-		s.state.plan.successes.Add(1)
+	s.request.Backlog = !b.leased
+	if len(fs) > 1 {
+		s.request.Batch = fs
 	}
-	if d != consumer.Removed {
-		return f, err
-	}
-	hasSuccessor := s.unblockNext(ctx, f.Message.Key)
-	if hasSuccessor && err == nil {
-		s.state.plan.expectBacklog()
-	}
-	return f, err
-}
+	s.state.sweeper.busy.Store(true)
+	defer func() { s.plan.release(b.chains...) }()
 
-// askRunner returns the disposition of a message whose attempt ended with err.
-func (s *retrySession) askRunner(ctx context.Context, f *consumer.Failure, err error, failed failedFunc) consumer.Disposition {
-	s.endedByHandler = errors.Is(err, ErrTransactionEnded)
-	removed := errNotRemoved
-	d := failed(f, err, func() error {
-		removed = s.deleteMessage(ctx, f)
-		return removed
-	})
-	if d == consumer.Removed && removed != nil {
-		return consumer.Undone
-	}
-	return d
-}
-
-// take leases a due message and locks it in a new transaction. It returns nil if none is due.
-func (s *retrySession) take(ctx context.Context) (*consumer.Failure, error) {
-	id, size, err := s.acquireLease(ctx)
-	if id == "" || err != nil {
-		return nil, err
-	}
-	f, err := s.lock(ctx, id, size)
-	if errors.Is(err, pgx.ErrNoRows) { // an operator has just discarded it
-		return nil, nil
-	}
-	if err != nil { // the unused lease must not count as a crash
-		s.in.pendingReleases.add(lease{s.subscriber, id})
-		return nil, s.classifyStoreError(ctx, fmt.Errorf("message %.100q: %w", id, err))
-	}
-	return f, nil
-}
-
-// lock commits the lease and begins a transaction that locks the message and its key. Because the ID
-// is known before that commit, the lease can be released even if the response is lost.
-func (s *retrySession) lock(ctx context.Context, id string, size int) (f *consumer.Failure, err error) {
-	ctx, cancel := s.timer.Context(ctx, s.in.transferTimeout(size))
-	defer cancel()
-	_, err = s.conn.Pooled.Exec(ctx, s.in.sql.commit+"; "+s.in.sql.begin+"; "+s.in.failed.setLockTimeout)
-	if err == nil {
-		// This mode reads binary results. Text would depend on bytea_output and DateStyle.
-		f, s.xid, err = scanFailure(s.conn.Pooled.QueryRow(ctx, s.in.failed.lock, pgx.QueryExecModeDescribeExec, s.subscriber, id))
-	}
+	next, err := s.run(ctx, b, fs, apply)
 	if err != nil {
-		return nil, err
+		return &fs[0], s.fail(ctx, b, fs, err, failed)
 	}
-	p := pipeline.New()
-	if s.in.cfg.IdleTimeout > 0 {
-		p.Add("select " + setTimeoutsSQL(s.in.cfg, s.in.cfg.LockTimeout))
+	s.plan.recordSuccess(b)
+	b.chains = slices.DeleteFunc(b.chains, (*chain).hasMore) // the session keeps those keys
+	for _, c := range b.chains {
+		s.request.Finished = append(s.request.Finished, b.keyOf(c))
 	}
-	if s.layout.Citus {
-		layout.AddLockTimeout(p, s.in.cfg.LockTimeout)
+	if next != nil {
+		s.accept(ctx, next)
 	}
-	if len(f.Message.Key) > 0 {
-		p.Add(s.in.order.awaitExclusive, s.subscriber, f.Message.Key)
+	if s.batch != nil {
+		s.request.Next = s
 	}
-	s.savepoint = "ackafter_" + rand.Text()
-	p.Add("savepoint " + s.savepoint).Unprepared = true
-	return f, s.send(ctx, p)
+	return &fs[0], nil
 }
 
-func scanFailure(row pgx.Row) (*consumer.Failure, string, error) {
-	var (
-		m            consumer.Message
-		f            = consumer.Failure{Message: &m}
-		keys, values [][]byte
-		at           *time.Time
-		xid          string
-	)
-	err := row.Scan(&m.ID, &f.Reason, &f.Error, &f.Attempts, &m.Type, &m.Topic, &m.Key, &m.Body,
-		&keys, &values, &at, &m.Position, &f.Crashes, &f.Behind, &f.Age, &xid, &f.Properties)
-	if err != nil {
-		return nil, "", err
+// run calls the handlers, and commits their changes together with the removal of fs. It returns the next
+// batch if it has sent that with the commit.
+func (s *retrySession) run(ctx context.Context, b *retryBatch, fs []consumer.Failure, apply applyFunc) (next *retryBatch, err error) {
+	ms := make([]*consumer.Message, len(fs))
+	for i, f := range fs {
+		ms[i] = f.Message
 	}
-	for i := range keys {
-		m.Headers = append(m.Headers, consumer.Header{Key: string(keys[i]), Value: values[i]})
-	}
-	if at != nil {
-		m.Time = *at
-	}
-	m.Attempt = f.Attempts + 1
-	f.Behind = f.Behind && len(m.Key) > 0 // an empty key is unordered, like a null one
-	return &f, xid, nil
-}
-
-// remove deletes the message before the handler runs, so that a COMMIT hidden in the handler's SQL
-// cannot cause it to be handled again.
-func (s *retrySession) remove(ctx context.Context, f *consumer.Failure) error {
-	ctx, cancel := s.timer.Context(ctx, s.in.transferTimeout(txguard.MessageSize(f.Message)))
-	defer cancel()
-	tag, err := s.conn.Pooled.Exec(ctx, s.in.failed.remove, s.subscriber, f.Message.ID)
-	if err == nil && tag.RowsAffected() != 1 {
-		return errNotRemoved
-	}
-	return s.classifyStoreError(ctx, err)
-}
-
-// run calls the handler and commits its changes together with the removal of the message.
-func (s *retrySession) run(ctx context.Context, f *consumer.Failure, apply func(context.Context, pgx.Tx, consumer.Failure) error) error {
-	position := positionRecord(f.Message)
-	attempt := txguard.Attempt{Subscriber: s.subscriber, Messages: []*consumer.Message{f.Message}, Reclaim: reclaimFailed, InSavepoint: true}
-	var err error
-	if position != nil {
-		attempt.ByPosition, err = s.lookUpPosition(ctx, position)
+	attempt := txguard.Attempt{Subscriber: s.subscriber, Messages: slices.Clone(ms), Reclaim: reclaimFailed, InSavepoint: b.leased}
+	position := positionRecord(ms[0])
+	if b.leased {
+		attempt.ByPosition, err = s.removeLeased(ctx, ms[0], position)
 		if err != nil {
-			return err
+			return nil, err
 		}
+	} else if s.in.canDefer {
+		attempt.Encoder = &s.encoder
 	}
 	done, err := s.conn.Run(s.handlerContext(ctx), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
-		err := apply(ctx, tx, *f)
-		if txguard.AttemptOf(tx).Messages[0] != f.Message {
+		err := apply(ctx, tx, fs[0])
+		if position != nil && txguard.AttemptOf(tx).Messages[0] != ms[0] {
 			position = nil // Claim has recorded the real ID
 		}
 		return err
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	ctx, cancel := s.timer.Context(context.WithoutCancel(ctx), s.in.cfg.CommitTimeout)
-	defer cancel()
-	p := pipeline.New()
-	s.addResetEncoding(p)
-	p.Add(s.in.failed.assertSameTx, s.xid)
-	if position != nil && attempt.ByPosition == consumer.Processed {
-		s.state.hasPositions.Store(true)
-		s.addPositionRecord(p, position.ID, position.Hash)
-	}
-	if s.in.cfg.Timeline {
-		s.addTimeline(p, attempt.Messages, nil)
-	}
-	s.addStepUses(p, done.StepUses)
-	s.addLayoutGuard(p)
-	return s.sendCommit(ctx, p)
+	return s.commitBatch(ctx, b, done, func(p *pipeline.Pipeline) {
+		if b.leased || done.MayHaveEnded {
+			p.Add(assertSameTxSQL, b.xid)
+		}
+		if position != nil && attempt.ByPosition == consumer.Processed {
+			s.state.hasPositions.Store(true)
+			s.addPositionRecord(p, position.ID, position.Hash)
+		}
+		s.addTimeline(p, ms, nil)
+	})
 }
 
-// lookUpPosition returns the verdict that a claim of the position record would have.
-func (s *retrySession) lookUpPosition(ctx context.Context, record *consumer.Message) (consumer.Verdict, error) {
-	ctx, cancel := s.timer.Context(ctx, s.in.cfg.ClaimTimeout)
-	defer cancel()
-	c := newClaim([]*consumer.Message{record})
-	p := pipeline.New()
-	s.addLookup(p, c, c.ids)
-	if err := s.send(ctx, p); err != nil || !c.found[0] {
-		return consumer.Processed, s.classifyClaimError(ctx, err)
+// commitBatch commits b, and takes the next batch in the same round trip if the runner wants one.
+func (s *retrySession) commitBatch(ctx context.Context, b *retryBatch, done txguard.Result, addRecords addFunc) (next *retryBatch, err error) {
+	for _, c := range b.chains {
+		if c.hasMore() {
+			s.rest = append(s.rest, c.remainder())
+		}
 	}
-	return c.verdicts()[0], nil
+	if s.mayBatch() && s.mayPipeline(done) && s.request.More() {
+		next = s.nextBatch(ctx)
+	}
+	var addNext addFunc
+	switch {
+	case next != nil && next.leased: // which needs a transaction before its own
+		s.rest = append(s.rest, next.chains...)
+		next = nil
+	case next != nil:
+		addNext = func(p *pipeline.Pipeline) { s.addTake(p, next) }
+	}
+	nextErr, err := s.commit(ctx, done, addRecords, addNext)
+	if next != nil && nextErr != nil {
+		next.err = nextErr
+	}
+	if err == nil {
+		return next, nil
+	}
+	if next != nil {
+		s.rest = append(s.rest, next.chains...)
+	}
+	s.rest = slices.DeleteFunc(s.rest, func(rest *chain) bool { // these would overtake b
+		return rest.key != "" && slices.ContainsFunc(b.chains, func(c *chain) bool { return c.key == rest.key })
+	})
+	return nil, err
+}
+
+// Close rolls back an unused batch, returns the session's chains to the plan, and releases the connection.
+func (s *retrySession) Close(ctx context.Context) {
+	s.rollback(ctx)
+	if s.batch != nil {
+		s.plan.trust(s.batch.xid)
+		s.rest = append(s.rest, s.batch.chains...)
+		s.batch = nil
+	}
+	if s.conn.Held() {
+		s.unblockNext(ctx, slices.Collect(maps.Values(s.touched))...)
+	}
+	s.plan.putBack(s.rest...)
+	s.rest = nil
+	s.session.Close(ctx)
 }
 
 var errNotRemoved = errors.New("inbox: nothing was removed from failed_messages, so that the message would be processed once more: " +
@@ -225,11 +205,8 @@ var errNotRemoved = errors.New("inbox: nothing was removed from failed_messages,
 // reclaimFailed is txguard.Attempt.Reclaim for a delayed retry, whose claim is the lock on its row in
 // failed_messages. A successful retry deletes that row.
 func reclaimFailed(ctx context.Context, tx pgx.Tx, schema string, a txguard.Attempt) (bool, error) {
-	ids := make([]string, len(a.Messages))
-	for i, m := range a.Messages {
-		ids[i] = m.ID
-	}
 	tag, err := tx.Exec(ctx, `select from `+pgx.Identifier{schema, "failed_messages"}.Sanitize()+`
-where subscriber_id = $1::text and message_id = any ($2::text[]) order by message_id for update`, pgx.QueryExecModeDescribeExec, a.Subscriber, ids)
-	return tag.RowsAffected() == int64(len(ids)), err
+where subscriber_id = $1::text and message_id = any ($2::text[]) order by message_id for update`,
+		pgx.QueryExecModeDescribeExec, a.Subscriber, idsOf(a.Messages))
+	return tag.RowsAffected() == int64(len(a.Messages)), err
 }

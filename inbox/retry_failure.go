@@ -14,43 +14,97 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 )
 
-// store commits the runner's disposition of a message after a failed retry.
-func (s *retrySession) store(ctx context.Context, f *consumer.Failure, d consumer.Disposition) error {
-	ctx, cancel := s.timer.Context(context.WithoutCancel(ctx), s.in.transferTimeout(txguard.MessageSize(f.Message)))
-	defer cancel()
-	if d == consumer.Removed {
-		return s.classifyStoreError(ctx, s.sendCommit(ctx, pipeline.New()))
+// fail rolls back b. It stores the runner's disposition of a single message. For several, it plans to retry
+// the message at fault alone, or each of them if that is unknown.
+func (s *retrySession) fail(ctx context.Context, b *retryBatch, fs []consumer.Failure, err error, failed failedFunc) error {
+	f := &fs[0]
+	s.lockLost = false
+	if !b.leased {
+		s.rollback(ctx)
+		s.newSavepoint()
 	}
-	if err := s.rollbackHandler(ctx); err != nil {
+	if len(fs) > 1 {
+		failed(f, err, func() error { return errNotRemoved })
+		s.plan.trust(b.xid)
+		s.plan.putBack(b.split(s.request.Blamed)...)
 		return err
 	}
-	if d == consumer.Stored {
-		return s.storeFailure(ctx, f)
+	err = consumer.Blame(f.Message, err) // makes any error comparable
+	d := s.askRunner(ctx, f, err, failed)
+	if d == consumer.Undone {
+		s.plan.recordStillDue(b.ids[0])
 	}
-	_, err := s.conn.Pooled.Exec(ctx, s.in.failed.release, s.subscriber, f.Message.ID)
+	if d == consumer.Undone && !b.leased { // its xmax leads to a retry under a lease
+		s.rollback(ctx)
+	} else if stored := s.store(ctx, f, d); stored != nil {
+		if b.leased {
+			s.in.pendingReleases.add(lease{s.subscriber, b.ids[0]})
+		}
+		return stored
+	}
+	if c := b.chains[0]; d != consumer.Undone && !s.request.KeepOrder && c.hasMore() { // the message blocks no others
+		s.rest = append(s.rest, c.remainder())
+		b.chains = nil
+	}
+	_ = s.checkLeakedSettings(ctx, err) // discards the connection if its settings caused err
+	return err
+}
+
+// askRunner returns the disposition of a message whose attempt ended with err.
+func (s *retrySession) askRunner(ctx context.Context, f *consumer.Failure, err error, failed failedFunc) consumer.Disposition {
+	s.endedByHandler = errors.Is(err, ErrTransactionEnded)
+	removed := errNotRemoved
+	d := failed(f, err, func() error {
+		removed = s.deleteMessage(ctx, f)
+		return removed
+	})
+	if d == consumer.Removed && removed != nil {
+		return consumer.Undone
+	}
+	return d
+}
+
+// store commits the runner's disposition of a message after a failed retry.
+func (s *retrySession) store(ctx context.Context, f *consumer.Failure, d consumer.Disposition) (err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.in.transferTimeout(txguard.MessageSize(f.Message)))
+	defer cancel()
+	if d != consumer.Removed {
+		if err := s.rollbackHandler(ctx); err != nil {
+			return err
+		}
+	}
+	switch d {
+	case consumer.Stored:
+		err = s.updateMessage(ctx, f)
+	case consumer.Undone:
+		_, err = s.conn.Pooled.Exec(ctx, s.in.expand(releaseSQL), s.subscriber, f.Message.ID)
+	}
+	if errors.Is(err, errFinished) {
+		return err
+	}
 	if err == nil {
-		_, err = s.conn.Pooled.Exec(ctx, s.in.sql.commit)
+		_, err = s.commit(ctx, txguard.Result{}, func(p *pipeline.Pipeline) {
+			if d == consumer.Stored && f.Reason != consumer.ReasonWaiting { // a postponed message may be polled for days
+				s.addTimeline(p, []*consumer.Message{f.Message}, []consumer.Failure{*f})
+			}
+		}, nil)
+	}
+	if d == consumer.Stored && errors.Is(err, consumer.ErrOutcomeUnknown) && s.wasStored(ctx, f) {
+		return nil
 	}
 	return s.classifyStoreError(ctx, err)
 }
 
-func (s *retrySession) storeFailure(ctx context.Context, f *consumer.Failure) error {
-	tag, err := s.conn.Pooled.Exec(ctx, s.in.failed.update, s.subscriber, f.Message.ID,
+func (s *retrySession) updateMessage(ctx context.Context, f *consumer.Failure) error {
+	tag, err := s.conn.Pooled.Exec(ctx, s.in.expand(storeSQL), s.subscriber, f.Message.ID,
 		string(f.Reason), pgtext.Sanitize(f.Error), f.Attempts, retryIn(*f))
 	if err != nil {
-		return s.classifyStoreError(ctx, err)
+		return err
 	}
 	if tag.RowsAffected() == 0 && s.lockLost {
 		return errFinished // so that the message is not reported as set aside
 	}
-	if err := s.recordFailedRetry(ctx, *f); err != nil {
-		return s.classifyStoreError(ctx, err)
-	}
-	_, err = s.conn.Pooled.Exec(ctx, s.in.sql.commit)
-	if err != nil && s.pg().IsClosed() && s.wasStored(ctx, f) {
-		return nil
-	}
-	return s.classifyStoreError(ctx, err)
+	return s.storeStack(ctx, *f)
 }
 
 var errFinished = fmt.Errorf("inbox: %w: another worker has finished the message", consumer.ErrContention)
@@ -61,7 +115,7 @@ func (s *retrySession) wasStored(ctx context.Context, f *consumer.Failure) (stor
 	s.conn.Release()
 	err := s.connect(ctx)
 	if err == nil {
-		err = s.conn.Pooled.QueryRow(ctx, s.in.failed.isStored, s.subscriber, f.Message.ID, f.Attempts).Scan(&stored)
+		err = s.conn.Pooled.QueryRow(ctx, s.in.expand(isStoredSQL), s.subscriber, f.Message.ID, f.Attempts).Scan(&stored)
 	}
 	if err != nil || !stored {
 		s.conn.Discard(ctx) // the next attempt starts on a new connection
@@ -88,7 +142,7 @@ func (s *retrySession) rollbackHandler(ctx context.Context) error {
 		return nil
 	}
 	s.lockLost = !s.endedByHandler
-	_, err := s.conn.Pooled.Exec(ctx, s.in.sql.begin+"; "+s.in.failed.setLockTimeout+"; savepoint "+s.savepoint)
+	_, err := s.conn.Pooled.Exec(ctx, s.in.expand(beginSQL+"; "+setTimeoutsSQL)+"; savepoint "+s.savepoint)
 	return s.classifyClaimError(ctx, err)
 }
 
@@ -119,14 +173,14 @@ func (s *retrySession) deleteMessage(ctx context.Context, f *consumer.Failure) e
 func (s *retrySession) deleteRows(ctx context.Context, f *consumer.Failure) error {
 	var record pgconn.CommandTag
 	var left bool
-	message, err := s.conn.Pooled.Exec(ctx, s.in.failed.remove, s.subscriber, f.Message.ID)
+	message, err := s.conn.Pooled.Exec(ctx, s.in.expand(removeSQL), s.subscriber, f.Message.ID)
 	if err == nil && message.RowsAffected() > 0 { // a separate statement, because the table may be distributed
-		record, err = s.conn.Pooled.Exec(ctx, s.in.failed.removeRecord, s.subscriber, f.Message.ID)
+		record, err = s.conn.Pooled.Exec(ctx, s.in.expand(removeRecordSQL), s.subscriber, f.Message.ID)
 	}
 	messages := message.RowsAffected()
 	records := record.RowsAffected()
 	if err == nil {
-		err = s.conn.Pooled.QueryRow(ctx, s.in.failed.isLeased, s.subscriber, f.Message.ID).Scan(&left)
+		err = s.conn.Pooled.QueryRow(ctx, s.in.expand(isLeasedSQL), s.subscriber, f.Message.ID).Scan(&left)
 	}
 	if err == nil && (left || messages != records) {
 		return fmt.Errorf("%w: %w", consumer.ErrRefused, errNotDeleted)

@@ -2,105 +2,107 @@ package inbox
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"sync"
-	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
-	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/postgres/txguard"
 )
 
-// acquireLease leases a due message and leaves the transaction open. It returns the ID, which is
-// empty if no message is due, and the body size.
-func (s *retrySession) acquireLease(ctx context.Context) (id string, size int, err error) {
-	ctx, cancel := s.timer.Context(ctx, s.in.cfg.ClaimTimeout)
+// lease makes b the session's batch, unless its message is no longer available. Until the commit in
+// lock, a rollback undoes the lease.
+func (s *retrySession) lease(ctx context.Context, b *retryBatch) error {
+	ctx, cancel := context.WithTimeout(ctx, s.in.transferTimeout(b.size))
 	defer cancel()
-	if err := s.connect(ctx); err != nil {
-		return "", 0, err
-	}
-	if err := s.runMaintenance(ctx); err != nil {
-		return "", 0, s.classifyStoreError(ctx, err)
-	}
-	if err := s.requireVisibleFailures(ctx); err != nil {
-		return "", 0, err
-	}
-	list := &s.state.due
-	err = s.withShortLockTimeout(ctx, func() (err error) {
-		id, size, err = s.leaseNextDue(ctx, list)
-		return err
-	})
-	if errors.Is(err, pgx.ErrNoRows) {
-		list.skipCount.Store(0)
-		s.state.plan.successes.Store(0)
-		return "", 0, nil
-	}
-	if s.isRejection(err) {
-		list.skipCount.Add(1) // or one row that cannot be leased would block all later ones
-	}
-	return id, size, s.classifyStoreError(ctx, err)
-}
-
-// runMaintenance runs before the search for a due message, because it can make messages due.
-func (s *retrySession) runMaintenance(ctx context.Context) error {
-	p := pipeline.New()
-	s.addResetEncoding(p)
-	s.addReadSettings(p)
-	if len(p.Statements) > 0 {
-		if err := s.send(ctx, p); err != nil {
-			return err
-		}
-	}
-	if err := s.flushReleases(ctx); err != nil {
-		return err
-	}
-	// Without a result, a sequence that is behind would go unnoticed. A view has no sequence to check.
-	if err := s.state.sequence.run(ctx, s.conn.Pooled); err != nil && !errors.Is(err, pgx.ErrNoRows) && !pgerr.IsUndefinedOrDenied(err) {
-		return err
-	}
-	return s.sweep(ctx)
-}
-
-// sweep unblocks messages whose predecessor is gone. That happens when an operator deletes the
-// predecessor, or when it finishes while the later message is being set aside.
-func (s *retrySession) sweep(ctx context.Context) error {
-	if !s.in.sweeps.due(s.subscriber) {
-		return nil
-	}
-	defer s.in.sweeps.done(s.subscriber, time.Now())
+	id := b.ids[0]
+	var leased bool
 	err := s.withShortLockTimeout(ctx, func() error {
-		if err := s.detectPositions(ctx); err != nil {
-			return err
-		}
-		if _, err := s.conn.Pooled.Exec(ctx, s.in.order.sweep, s.subscriber); err != nil {
-			return err
-		}
-		if err := s.countBacklog(ctx); err != nil {
-			return err
-		}
-		return s.checkRowSecurity(ctx)
+		tag, err := s.conn.Pooled.Exec(ctx, s.in.expand(leaseSQL), s.subscriber, id, pausedTopics(ctx), s.in.cfg.ClaimTimeout)
+		leased = tag.RowsAffected() > 0
+		return err
 	})
-	if err == nil {
-		_, err = s.conn.Pooled.Exec(ctx, s.in.sql.commit)
+	if err == nil && leased {
+		err = s.lock(ctx, b)
+		if err != nil { // the unused lease must not count as a crash
+			s.in.pendingReleases.add(lease{s.subscriber, id})
+		}
 	}
-	return err
-}
-
-// countBacklog tells the runner how many messages wait, so that it notices if they keep growing.
-func (s *retrySession) countBacklog(ctx context.Context) error {
-	request := recovery.DrainOf[consumer.Failure](ctx)
-	if request == nil {
+	if err == nil && len(b.loaded) > 0 { // otherwise another worker has it, or an operator has discarded it
+		s.batch = b
 		return nil
 	}
-	var count int64
-	err := s.conn.Pooled.QueryRow(ctx, s.in.backlog.count, pgx.QueryExecModeExec, s.subscriber).Scan(&count)
-	if err == nil {
-		request.OnCount(count)
+	s.plan.release(b.chains...)
+	if err != nil {
+		s.plan.recordStillDue(id)
+		return fmt.Errorf("message %.100q: %w", id, err)
 	}
-	return err
+	s.rollback(ctx)
+	s.plan.skipAhead()
+	return nil
+}
+
+// lock commits the lease and begins a transaction that locks the message and its key. Because the ID
+// is known before that commit, the lease can be released even if the response is lost.
+func (s *retrySession) lock(ctx context.Context, b *retryBatch) error {
+	if _, err := s.conn.Pooled.Exec(ctx, s.in.expand("commit; "+beginSQL+"; "+setTimeoutsSQL)); err != nil {
+		return err
+	}
+	var key []byte
+	p := pipeline.New()
+	query := p.Add(s.in.expand(lockSQL), s.subscriber, b.ids[0])
+	query.Unprepared = true // see beginShortSQL
+	query.OnRow = func(values [][]byte) {
+		f, more, err := s.scanMessage(values)
+		key = f.Message.Key
+		f.Crashes = intOf(more[0])
+		f.Behind = isTrue(more[1]) && len(key) > 0 // an empty key is unordered, like a null one
+		b.xid = string(more[2])
+		b.load(f, err)
+	}
+	if err := errors.Join(s.send(ctx, p), b.err); err != nil {
+		return err
+	}
+	p = pipeline.New()
+	if s.layout.Citus {
+		layout.AddLockTimeout(p, s.in.cfg.LockTimeout)
+	}
+	if len(key) > 0 {
+		p.Add(s.in.expand(awaitExclusiveSQL), s.subscriber, key)
+	}
+	p.Add("savepoint " + s.newSavepoint()).Unprepared = true
+	return s.send(ctx, p)
+}
+
+// newSavepoint returns a random name, so that a handler cannot shadow it.
+func (s *retrySession) newSavepoint() string {
+	s.savepoint = "ackafter_" + rand.Text()
+	return s.savepoint
+}
+
+// removeLeased deletes m before its handler runs; see addTake. If m has a position record, it returns
+// the verdict that a claim of that record would have.
+func (s *retrySession) removeLeased(ctx context.Context, m, position *consumer.Message) (consumer.Verdict, error) {
+	ctx, cancel := s.timer.Context(ctx, s.in.transferTimeout(txguard.MessageSize(m)))
+	defer cancel()
+	tag, err := s.conn.Pooled.Exec(ctx, s.in.expand(removeSQL), s.subscriber, m.ID)
+	if err == nil && tag.RowsAffected() != 1 {
+		return 0, errNotRemoved
+	}
+	if err != nil || position == nil {
+		return 0, s.classifyStoreError(ctx, err)
+	}
+	c := newClaim([]*consumer.Message{position})
+	p := pipeline.New()
+	s.addLookup(p, c, c.ids)
+	if err := s.send(ctx, p); err != nil || !c.found[0] {
+		return consumer.Processed, s.classifyClaimError(ctx, err)
+	}
+	return c.verdicts()[0], nil
 }
 
 // flushReleases releases pending leases. Those on rows that another worker has locked stay pending.
@@ -124,17 +126,23 @@ func (s *retrySession) flushReleases(ctx context.Context) error {
 
 // releaseLease releases one lease and reports whether it is still pending.
 func (s *retrySession) releaseLease(ctx context.Context, l lease) (left bool, err error) {
-	err = s.withShortLockTimeout(ctx, func() error {
-		tag, err := s.conn.Pooled.Exec(ctx, s.in.failed.releaseUnlocked, l.subscriber, l.id)
+	err = s.inShortTransaction(ctx, func() error {
+		tag, err := s.conn.Pooled.Exec(ctx, s.in.expand(releaseUnlockedSQL), l.subscriber, l.id)
 		if err == nil && tag.RowsAffected() == 0 {
-			err = s.conn.Pooled.QueryRow(ctx, s.in.failed.isLeased, l.subscriber, l.id).Scan(&left)
+			err = s.conn.Pooled.QueryRow(ctx, s.in.expand(isLeasedSQL), l.subscriber, l.id).Scan(&left)
 		}
 		return err
 	})
-	if err == nil {
-		_, err = s.conn.Pooled.Exec(ctx, s.in.sql.commit)
-	}
 	return left, err
+}
+
+// inShortTransaction is withShortLockTimeout followed by a commit.
+func (s *retrySession) inShortTransaction(ctx context.Context, f func() error) error {
+	if err := s.withShortLockTimeout(ctx, f); err != nil {
+		return err
+	}
+	_, err := s.conn.Pooled.Exec(ctx, "commit")
+	return err
 }
 
 // withShortLockTimeout runs f in a transaction that it leaves open, and retries after a lock timeout.
@@ -142,7 +150,7 @@ func (s *retrySession) releaseLease(ctx context.Context, l lease) (left bool, er
 // another worker's handler runs. The next try skips that row.
 func (s *retrySession) withShortLockTimeout(ctx context.Context, f func() error) error {
 	for tries := 1; ; tries++ {
-		_, err := s.conn.Pooled.Exec(ctx, s.in.failed.beginShort)
+		_, err := s.conn.Pooled.Exec(ctx, s.in.expand(beginShortSQL))
 		if err == nil {
 			err = f()
 		}
@@ -164,8 +172,6 @@ type leaseList struct {
 	leases []lease
 }
 
-// A lease postpones a message and increments its unfinished column before a retry. A lease that is
-// never released counts as a crash.
 type lease struct{ subscriber, id string }
 
 func (l *leaseList) add(leases ...lease) {

@@ -102,11 +102,10 @@ func (s *session) Process(ctx context.Context, ms []*consumer.Message,
 	s.expectDuplicates = c.allDuplicates()
 	yield := s.in.budget.HasWaiters()
 	// A pipelined claim cannot switch to another cutoff statement; see prepareEarly.
-	canPipeline := next != nil && !yield && len(unblock) == 0
-	if canPipeline && !s.cutoff.outdated(&s.in.cutoff, s.state) && done.Deferred.HasTimeLeft(s.in.cfg.CommitTimeout+s.in.cfg.LockTimeout) {
+	if next != nil && !yield && len(unblock) == 0 && s.mayPipeline(done) && !s.cutoff.outdated(&s.in.cutoff, s.state) {
 		s.pipelined = s.newClaim(next())
 	}
-	if err := s.commit(ctx, c, done); err != nil {
+	if err := s.commitClaim(ctx, c, done); err != nil {
 		return nil, s.checkLeakedSettings(ctx, err)
 	}
 	finished = true

@@ -130,13 +130,13 @@ func (s *session) prepareEarly(ctx context.Context) error {
 	if !s.in.prepares {
 		return nil
 	}
-	assertSameTx := s.in.sql.assertSameTx
+	assertSameTx := s.in.sql.assertClaimed
 	if s.layout.Remote {
-		assertSameTx = s.in.failed.assertSameTx
+		assertSameTx = assertSameTxSQL
 	}
 	statements := []string{s.in.sql.claimOne, s.in.sql.claim, assertSameTx}
 	if s.runsHandlers {
-		statements = append(statements, s.in.order.storedKey, s.in.order.storedKeys)
+		statements = append(statements, s.in.sql.storedKey, s.in.sql.storedKeys)
 	}
 	for _, sql := range statements {
 		if _, err := s.conn.Pooled.Conn().Prepare(ctx, sql, sql); err != nil { // pgx sends this once per connection
@@ -194,7 +194,7 @@ func (s *session) addReplayedPositions(p *pipeline.Pipeline, c *claim, setAside 
 // addPositionRecord fails the transaction if another one has recorded the position since its lookup.
 func (s *session) addPositionRecord(p *pipeline.Pipeline, id string, hash []byte) {
 	s.addResetRole(p)
-	p.Add(s.in.sql.insert, s.subscriber, id, hash).Unprepared = true // see prepareEarly
+	p.Add(s.in.expand(insertRecordSQL), s.subscriber, id, hash).Unprepared = true // see prepareEarly
 }
 
 // detectPositions turns addPositionLookup on or off, so that other subscribers do not pay for it.
@@ -226,10 +226,7 @@ func (s *session) classifyClaimError(ctx context.Context, err error) error {
 
 // reclaimDelivered is txguard.Attempt.Reclaim for messages from the broker.
 func reclaimDelivered(ctx context.Context, tx pgx.Tx, schema string, a txguard.Attempt) (bool, error) {
-	ids := make([]string, len(a.Messages))
-	for i, m := range a.Messages {
-		ids[i] = m.ID
-	}
+	ids := idsOf(a.Messages)
 	// Without RETURNING, Citus would count conflicting rows as inserted.
 	tag, err := tx.Exec(ctx, `insert into `+pgx.Identifier{schema, "processed_messages"}.Sanitize()+` (subscriber_id, message_id)
 select $1::text, id from unnest($2::text[]) id order by id collate "C" on conflict do nothing returning true`, a.Subscriber, ids)

@@ -16,9 +16,14 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 )
 
-// commit sends the deferred statements, the commit of c and the claim s.pipelined in one round trip.
-// The server skips everything after a failed statement. The next Process reports an error of that claim.
-func (s *session) commit(ctx context.Context, c *claim, done txguard.Result) error {
+// addFunc adds statements to a pipeline.
+type addFunc = func(*pipeline.Pipeline)
+
+// commit ends every transaction that settles messages, in one round trip. It sends the handlers' deferred
+// statements, then the checks and records of addRecords, and then the commit. If addNext is not nil, it also
+// begins the next transaction with those statements, whose error is nextErr. The server skips everything
+// after a failed statement. err is nil only if the commit is confirmed.
+func (s *session) commit(ctx context.Context, done txguard.Result, addRecords, addNext addFunc) (nextErr, err error) {
 	deferred := done.Deferred
 	var p *pipeline.Pipeline
 	if deferred == nil {
@@ -27,27 +32,56 @@ func (s *session) commit(ctx context.Context, c *claim, done txguard.Result) err
 		p = &pipeline.Pipeline{Statements: deferred.Statements}
 	}
 	s.addResetEncoding(p)
-	s.addPreCommit(p, c, done.MayHaveEnded)
-	s.addReplayedPositions(p, c, done.Failures)
-	if s.in.cfg.Timeline {
-		s.addTimeline(p, c.fresh(), done.Failures)
-	}
+	addRecords(p)
 	s.addStepUses(p, done.StepUses)
 	s.addLayoutGuard(p)
-	s.addCommit(p, done.MayHaveEnded)
-	ctx, cancel := s.commitContext(ctx, deferred)
+	switch {
+	case addNext == nil:
+		p.AddCommit("commit")
+	case done.MayHaveEnded: // a chained transaction could inherit changed settings
+		p.AddCommit("commit")
+		p.Add(s.in.sql.begin)
+		addNext(p)
+	default:
+		p.AddCommit("commit and chain")
+		addNext(p)
+	}
+	ctx, cancel := s.commitContext(ctx, deferred, addNext != nil)
 	defer cancel()
-	var err error
 	if deferred == nil {
 		err = s.send(ctx, p)
-	} else if err = s.conn.SendDeferred(ctx, p); p.Sent && p.Completed < len(deferred.Statements) {
-		return s.conn.ClassifyDeferred(ctx, deferred, p.Completed, err)
+	} else {
+		err = s.conn.SendDeferred(ctx, p)
+		if p.Sent && p.Completed < len(deferred.Statements) {
+			return nil, s.conn.ClassifyDeferred(ctx, deferred, p.Completed, err)
+		}
 	}
-	if err := s.commitResult(ctx, p, err); err != nil {
+	return err, s.commitResult(ctx, p, err)
+}
+
+// mayPipeline reports whether the next transaction may begin in the round trip of a commit.
+func (s *session) mayPipeline(done txguard.Result) bool {
+	return !s.in.budget.HasWaiters() && done.Deferred.HasTimeLeft(s.in.cfg.CommitTimeout+s.in.cfg.LockTimeout)
+}
+
+// commitClaim commits c, and sends the claim s.pipelined with it. The next Process reports an error of that claim.
+func (s *session) commitClaim(ctx context.Context, c *claim, done txguard.Result) error {
+	var addNext addFunc
+	if s.pipelined != nil {
+		addNext = func(p *pipeline.Pipeline) { s.addClaim(p, s.pipelined) }
+	}
+	nextErr, err := s.commit(ctx, done, func(p *pipeline.Pipeline) {
+		s.addPreCommit(p, c, done.MayHaveEnded)
+		s.addReplayedPositions(p, c, done.Failures)
+		if s.in.cfg.Timeline {
+			s.addTimeline(p, c.fresh(), done.Failures)
+		}
+	}, addNext)
+	if err != nil {
 		return err
 	}
 	if s.pipelined != nil {
-		s.recordPipelined(ctx, err)
+		s.recordPipelined(ctx, nextErr)
 	}
 	return c.checkComplete()
 }
@@ -66,21 +100,15 @@ func (s *session) recordPipelined(ctx context.Context, err error) {
 	}
 }
 
-func (s *session) commitContext(ctx context.Context, c *txguard.Deferred) (context.Context, context.CancelFunc) {
+func (s *session) commitContext(ctx context.Context, c *txguard.Deferred, beginsNext bool) (context.Context, context.CancelFunc) {
 	if c != nil {
 		return s.timer.Context(ctx, time.Until(c.Deadline))
 	}
 	limit := s.in.cfg.CommitTimeout
-	if s.pipelined != nil {
+	if beginsNext {
 		limit += s.in.cfg.ClaimTimeout
 	}
 	return s.timer.Context(context.WithoutCancel(ctx), limit)
-}
-
-// sendCommit sends p followed by a commit, and returns nil if the commit is confirmed.
-func (s *session) sendCommit(ctx context.Context, p *pipeline.Pipeline) error {
-	p.AddCommit(s.in.sql.commit)
-	return s.commitResult(ctx, p, s.send(ctx, p))
 }
 
 // commitResult returns nil if p's commit is confirmed. err, from sending p, may belong to a later statement.
@@ -113,11 +141,11 @@ func (s *session) addPreCommit(p *pipeline.Pipeline, c *claim, mayHaveEnded bool
 	}
 	switch {
 	case len(inserted) == 0:
-		p.Add(s.in.sql.confirm)
+		p.Add(pgtx.ConfirmSQL) // after a canceled commit or a restart, records can be visible but not replicated
 	case mayHaveEnded && s.layout.Remote:
-		p.Add(s.in.failed.assertSameTx, c.xid)
+		p.Add(assertSameTxSQL, c.xid)
 	case mayHaveEnded:
-		p.Add(s.in.sql.assertSameTx, s.subscriber, inserted[0])
+		p.Add(s.in.sql.assertClaimed, s.subscriber, inserted[0])
 	}
 }
 
@@ -130,21 +158,6 @@ func (s *session) addLayoutGuard(p *pipeline.Pipeline) {
 	check := p.Add(guard.SQL)
 	check.Unprepared = true // see prepareEarly
 	check.OnRow = func(values [][]byte) { guard.Record(s.pg(), isTrue(values[0])) }
-}
-
-// addCommit adds the commit, followed by the claim s.pipelined if there is one.
-func (s *session) addCommit(p *pipeline.Pipeline, mayHaveEnded bool) {
-	switch {
-	case s.pipelined == nil:
-		p.AddCommit(s.in.sql.commit)
-		return
-	case mayHaveEnded: // a chained transaction could inherit changed settings
-		p.AddCommit(s.in.sql.commit)
-		p.Add(s.in.sql.begin)
-	default:
-		p.AddCommit(s.in.sql.commitAndBegin)
-	}
-	s.addClaim(p, s.pipelined)
 }
 
 // classifyPreCommitError wraps the error of a statement that precedes the commit in its pipeline.

@@ -48,7 +48,7 @@ func (s *session) addReadSettings(p *pipeline.Pipeline) {
 // addResetRole restores the initial role for the rest of the transaction.
 func (s *session) addResetRole(p *pipeline.Pipeline) {
 	if role, ok := s.pg().CustomData()[roleKey].(string); ok {
-		p.Add(s.in.sql.role, role)
+		p.Add(setRoleSQL, role)
 	}
 }
 

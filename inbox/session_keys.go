@@ -6,9 +6,12 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
+	"github.com/ackafter/ackafter/internal/postgres/txguard"
 	"github.com/ackafter/ackafter/internal/recovery"
 )
 
@@ -22,6 +25,16 @@ import (
 // maxKeyLocks is the number of keys that one transaction locks at most. It is the default of
 // max_locks_per_transaction.
 const maxKeyLocks = 64
+
+// Behind implements [consumer.OrderInbox]. It reports whether a message with m's key is set aside.
+// For a runner with KeepOrder, the claim has already read that, and Behind sends no query.
+func (in *Inbox) Behind(ctx context.Context, tx pgx.Tx, subscriber string, m *consumer.Message) (behind bool, err error) {
+	if keys := txguard.AttemptOf(tx).Keys; keys != nil {
+		return keys[string(m.Key)] != recovery.Free, nil
+	}
+	err = tx.QueryRow(ctx, in.expand(behindSQL), subscriber, m.Key).Scan(&behind)
+	return behind, err
+}
 
 // claimedKeys is what a claim learned about the keys of its messages.
 type claimedKeys struct {
@@ -58,7 +71,7 @@ func (s *session) addKeyWait(p *pipeline.Pipeline, c *claim) {
 	wait := min(s.options.KeyWait, s.in.cfg.LockTimeout)
 	p.Add("select pg_catalog.set_config('lock_timeout', $1::text, true)", strconv.FormatInt(pgtext.Milliseconds(wait), 10)).
 		OnRow = func([][]byte) { c.keys.setUnlocked(keys[0]) }
-	p.Add(s.in.order.awaitShared, s.subscriber, keys[0]).OnRow = func([][]byte) { c.keys.unlocked = nil }
+	p.Add(s.in.expand(awaitSharedSQL), s.subscriber, keys[0]).OnRow = func([][]byte) { c.keys.unlocked = nil }
 }
 
 // addKeyLookup locks the keys of c and reads their states. It must follow the insert, so that it sees
@@ -71,19 +84,19 @@ func (s *session) addKeyLookup(p *pipeline.Pipeline, c *claim) {
 	switch {
 	case len(keys) == 0:
 	case len(keys) == 1 && !s.options.KeepOrder:
-		p.Add(s.in.order.tryShared, s.subscriber, keys[0]).OnRow = func(values [][]byte) {
+		p.Add(s.in.sql.tryShared, s.subscriber, keys[0]).OnRow = func(values [][]byte) {
 			if !isTrue(values[0]) {
 				c.keys.setUnlocked(keys[0])
 			}
 		}
-	case len(keys) == 1: // the server would plan the statement for an array anew each time
-		addIndexed(p, c.keys.scan, s.in.order.storedKey, s.subscriber, keys[0])
+	case len(keys) == 1:
+		addIndexed(p, c.keys.scan, s.in.sql.storedKey, s.subscriber, keys[0])
 	default:
-		addIndexed(p, c.keys.scan, s.in.order.storedKeys, s.subscriber, keys)
+		addIndexed(p, c.keys.scan, s.in.sql.storedKeys, s.subscriber, keys)
 	}
 }
 
-// scan reads a row of orderStatements.storedKeys.
+// scan reads a row of storedKeysSQL.
 func (k *claimedKeys) scan(values [][]byte) {
 	key, draining, locked := values[0], values[1], values[2]
 	if !isTrue(locked) {
@@ -100,17 +113,12 @@ func (k *claimedKeys) scan(values [][]byte) {
 
 func isTrue(value []byte) bool { return len(value) == 1 && value[0] == 1 }
 
-// useIndexesSQL makes the statements that follow it in a transaction use the index that delivers their order.
-// failed_messages is usually empty, and then every plan looks cheap: a scan of the table, or of an index
-// that only selects the subscriber. Either would read all of a sudden backlog for each key or ID.
-const useIndexesSQL = `select pg_catalog.set_config('enable_seqscan', 'off', true), pg_catalog.set_config('enable_sort', 'off', true)`
-
 // addIndexed adds a statement on failed_messages with the settings of useIndexesSQL, and then resets
 // them for the handler.
 func addIndexed(p *pipeline.Pipeline, onRow func([][]byte), sql string, params ...any) {
 	p.Add(useIndexesSQL)
 	p.Add(sql, params...).OnRow = onRow
-	p.Add(`select pg_catalog.set_config('enable_seqscan', null, true), pg_catalog.set_config('enable_sort', null, true)`)
+	p.Add(resetIndexesSQL)
 }
 
 // checkKeysFree returns an error that wraps a *recovery.BusyError if one of ms could overlap a retry.

@@ -41,7 +41,7 @@ func (in *Inbox) SetAside(ctx context.Context, subscriber string, f consumer.Fai
 			return 0, err
 		}
 	}
-	if err := s.commit(ctx, c, txguard.Result{Failures: []consumer.Failure{f}}); err != nil {
+	if err := s.commitClaim(ctx, c, txguard.Result{Failures: []consumer.Failure{f}}); err != nil {
 		var pgErr *pgconn.PgError
 		if fresh && errors.As(err, &pgErr) && pgerr.IsUndefinedOrDenied(pgErr) {
 			err = pgErr // from a deferred trigger, which must not pause other messages
@@ -87,6 +87,7 @@ func (s *session) storeBatchFailures(ctx context.Context, c *claim, fs []consume
 
 // insertFailures inserts fs in order, in one round trip. With an error it returns the index of its cause.
 func (s *session) insertFailures(ctx context.Context, fs []consumer.Failure) (culprit int, err error) {
+	s.state.sweeper.busy.Store(true)
 	size := 0
 	for _, f := range fs {
 		size += txguard.MessageSize(f.Message)
@@ -179,17 +180,17 @@ func (s *session) insertStatement(f consumer.Failure, withProperties bool) (stri
 	args := []any{s.subscriber, m.ID, string(f.Reason), pgtext.Sanitize(f.Error), f.Attempts, retryIn(f), pgtext.Sanitize(m.Type),
 		pgtext.Sanitize(m.Topic), m.Key, m.Body, keys, values, messageTime(m), pgtext.Sanitize(m.Position)}
 	if withProperties && f.Properties != "" {
-		return s.in.failed.insertWithProperties, append(args, f.Properties)
+		return s.in.expand(insertWithPropertiesSQL), append(args, f.Properties)
 	}
-	return s.in.failed.insert, args
+	return s.in.expand(insertSQL), args
 }
 
 // unblockNext makes the first message of each key due if it has no predecessor left. It runs after
 // a commit that removes a message or blocks one, because two such transactions cannot see each other
-// earlier. If it fails, retrySession.sweep finds the messages. It reports whether it made any due.
-func (s *session) unblockNext(ctx context.Context, keys ...[]byte) (found bool) {
+// earlier. If it fails, retrySession.sweep finds the messages.
+func (s *session) unblockNext(ctx context.Context, keys ...[]byte) {
 	if !slices.ContainsFunc(keys, func(key []byte) bool { return len(key) > 0 }) {
-		return false
+		return
 	}
 	ctx, cancel := s.timer.Context(context.WithoutCancel(ctx), s.in.cfg.ClaimTimeout)
 	defer cancel()
@@ -197,11 +198,8 @@ func (s *session) unblockNext(ctx context.Context, keys ...[]byte) (found bool) 
 	s.addResetEncoding(p)
 	s.addResetRole(p)
 	p.Add(useIndexesSQL)
-	unblock := p.Add(s.in.order.unblock, s.subscriber, keys)
-	unblock.Unprepared = true // see prepareEarly
-	unblock.OnTag = func(tag pgconn.CommandTag) { found = tag.RowsAffected() > 0 }
+	p.Add(s.in.expand(unblockSQL), s.subscriber, keys).Unprepared = true // see prepareEarly
 	_ = s.send(ctx, p)
-	return found
 }
 
 // maxStoredBytes is the size of the largest message that can be set aside. It is half of PostgreSQL's

@@ -3,8 +3,6 @@ package inbox
 import (
 	"context"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/operation/timeline"
@@ -23,7 +21,7 @@ func (s *session) handlerContext(ctx context.Context) context.Context {
 
 // addTimeline records the outcome of ms, of which failures are set aside. It must precede the commit in p.
 func (s *session) addTimeline(p *pipeline.Pipeline, ms []*consumer.Message, failures []consumer.Failure) {
-	if len(ms) == 0 {
+	if len(ms) == 0 || !s.in.cfg.Timeline {
 		return
 	}
 	entries := make([]timeline.Entry, len(ms))
@@ -39,26 +37,14 @@ func (s *session) addTimeline(p *pipeline.Pipeline, ms []*consumer.Message, fail
 	p.Add(timeline.InsertSQL(s.in.cfg.Schema), timeline.Args(timeline.Message, s.subscriber, entries...)...).Unprepared = true // see prepareEarly
 }
 
-// recordFailedRetry stores the stack trace and the timeline entry of f in the open transaction.
-func (s *session) recordFailedRetry(ctx context.Context, f consumer.Failure) error {
-	if err := s.storeStack(ctx, f); err != nil || !s.in.cfg.Timeline || f.Reason == consumer.ReasonWaiting {
-		return err // a postponed message may be polled for days
-	}
-	p := pipeline.New()
-	s.addTimeline(p, []*consumer.Message{f.Message}, []consumer.Failure{f})
-	return s.send(ctx, p)
-}
-
 // storeStack adds f.Stack to the stored message, if the optional column exists and is writable.
 func (s *session) storeStack(ctx context.Context, f consumer.Failure) error {
 	if f.Stack == "" {
 		return nil
 	}
-	table := pgx.Identifier{s.in.cfg.Schema, "failed_messages"}.Sanitize()
 	catalog, err := pgtx.ReadCatalog(ctx, s.conn.Pooled, s.in.cfg.Schema, "failed_messages")
 	if catalog.HasColumn("failed_messages", "stack") && catalog.Can("update (stack)", "failed_messages") {
-		_, err = s.conn.Pooled.Exec(ctx, `update `+table+` set stack = $3::text where subscriber_id = $1::text and message_id = $2::text`,
-			s.subscriber, f.Message.ID, pgtext.Sanitize(f.Stack))
+		_, err = s.conn.Pooled.Exec(ctx, s.in.expand(storeStackSQL), s.subscriber, f.Message.ID, pgtext.Sanitize(f.Stack))
 	}
 	return err
 }

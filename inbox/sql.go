@@ -1,90 +1,115 @@
 package inbox
 
 import (
-	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/recovery"
 )
 
-// statements is the SQL for processed_messages and for transaction control.
+// placeholders returns the replacer for the names in braces in this package's SQL.
+func placeholders(cfg Config) *strings.Replacer {
+	table := func(name string) string { return pgx.Identifier{cfg.Schema, name}.Sanitize() }
+	milliseconds := func(d time.Duration) string { return strconv.FormatInt(pgtext.Milliseconds(d), 10) }
+	// An expression that sets the timeouts of a handler's transaction.
+	setTimeouts := func(lock time.Duration) string {
+		sql := `pg_catalog.set_config('lock_timeout', '` + milliseconds(lock) + `', true)`
+		if cfg.IdleTimeout > 0 {
+			sql += ` || pg_catalog.set_config('idle_in_transaction_session_timeout', '` + milliseconds(cfg.IdleTimeout) + `', true)`
+		}
+		return sql
+	}
+	// The number of the advisory lock on a key of the subscriber $1. Workers of different versions must agree on it.
+	lockOf := func(key string) string {
+		return `pg_catalog.hashtextextended(pg_catalog.encode(` + key + `, 'hex'), ` +
+			`pg_catalog.hashtextextended(` + pgtext.Literal("ackafter key "+cfg.Schema+" ") + ` || $1::text, 0))`
+	}
+	return strings.NewReplacer(
+		"{processed}", table("processed_messages"),
+		"{failed}", table("failed_messages"),
+		"{begun}", table("begun_attempts"),
+		"{isolation}", string(cfg.Isolation),
+		"{short timeout}", milliseconds(shortLockTimeout),
+		"{set timeouts}", setTimeouts(cfg.LockTimeout),
+		"{set batch timeouts}", setTimeouts(cfg.lockTimeoutFor(2)),
+		"{set short timeouts}", setTimeouts(shortLockTimeout),
+		"{lock of k}", lockOf("k"),
+		"{lock of message_key}", lockOf("message_key"),
+		"{lock of $2}", lockOf("$2::bytea"),
+		"{max key locks}", strconv.Itoa(maxKeyLocks),
+		"{dependency prefix}", pgtext.Literal(recovery.DependencyPrefix),
+		"{xmax}", "xmax",
+		"{xmin}", "xmin")
+}
+
+// statements has the SQL of every transaction with its placeholders replaced. Inbox.expand replaces them in the rest.
 type statements struct {
-	begin string
-
-	// claim takes (subscriber, ids, hashes) and returns the inserted IDs. It inserts in sorted order to
-	// avoid deadlocks. It also sets a transaction-local lock_timeout, which saves a statement.
-	claim string
-
-	// claimOne takes (subscriber, id, hash) and reports the insert in its command tag. Returning no rows
-	// makes it a fifth cheaper for the server than claim.
-	claimOne string
-
-	// insert takes (subscriber, id, hash). Unlike a claim, it fails if the record exists.
-	insert string
-
-	// lookup takes (subscriber, ids) and returns the existing records. At READ COMMITTED that includes
-	// records whose commit the claim waited for.
-	lookup string
-
-	// assertSameTx takes (subscriber, id) and fails unless the current transaction inserted that record.
-	assertSameTx string
-
-	// confirm makes a transaction that found only duplicates wait for synchronous standbys. Records can
-	// be visible but not replicated after a canceled commit or a server restart.
-	confirm string
-
-	// role takes (role) and sets it. A role that the handler has set may lack privileges on these tables.
-	role string
-
-	commit string
-
-	// commitAndBegin starts the next transaction with the same isolation level.
-	commitAndBegin string
+	begin, claim, claimOne, lookup, assertClaimed string
+	storedKey, storedKeys, tryShared              string
+	beginBatch, take                              string
 }
 
-// batchLockTimeout is short because batches can deadlock, which PostgreSQL by default detects only
-// after a second. The runner then splits the batch.
-const batchLockTimeout = 100 * time.Millisecond
-
-// setTimeoutsSQL returns an expression that sets the timeouts of a handler's transaction.
-func setTimeoutsSQL(cfg Config, lockTimeout time.Duration) string {
-	const set = `pg_catalog.set_config('%s', '%d', true)`
-	sql := fmt.Sprintf(set, "lock_timeout", pgtext.Milliseconds(lockTimeout))
-	if cfg.IdleTimeout > 0 {
-		sql += " || " + fmt.Sprintf(set, "idle_in_transaction_session_timeout", pgtext.Milliseconds(cfg.IdleTimeout))
-	}
-	return sql
-}
-
-func newStatements(cfg Config) statements {
-	table := pgx.Identifier{cfg.Schema, "processed_messages"}.Sanitize()
-	insert := `insert into ` + table + ` (subscriber_id, message_id, payload_hash)
-`
-	const once = `
-on conflict (subscriber_id, message_id) do nothing`
+func newStatements(r *strings.Replacer) statements {
 	return statements{
-		begin: "begin isolation level " + string(cfg.Isolation),
-		claim: insert + `select $1::text, id, hash from unnest($2::text[], $3::bytea[]) as given (id, hash)
-where (select ` + setTimeoutsSQL(cfg, cfg.lockTimeoutFor(2)) + `) is not null
-order by id collate "C"` + once + `
-returning message_id`,
-		claimOne: insert + `values ($1::text, $2::text, case when ` + setTimeoutsSQL(cfg, cfg.LockTimeout) + ` is not null then $3::bytea end)` + once,
-		insert:   insert + `values ($1::text, $2::text, $3::bytea)`,
-		lookup: `select message_id, payload_hash, processed_at, pg_catalog.statement_timestamp() from ` + table + `
-where subscriber_id = $1::text and message_id = any ($2::text[])`,
-		assertSameTx: `select (case when exists (select from ` + table + `
-	where subscriber_id = $1::text and message_id = $2::text and xmin = pg_current_xact_id_if_assigned()::xid)
-	then '0' else '` + endedBySQL + `' end)::int`,
-		confirm:        pgtx.ConfirmSQL,
-		role:           "select pg_catalog.set_config('role', $1::text, true)",
-		commit:         "commit",
-		commitAndBegin: "commit and chain",
+		begin: r.Replace(beginSQL), claim: r.Replace(claimSQL), claimOne: r.Replace(claimOneSQL),
+		lookup: r.Replace(lookupSQL), assertClaimed: r.Replace(assertClaimedSQL),
+		storedKey: r.Replace(storedKeySQL), storedKeys: r.Replace(storedKeysSQL), tryShared: r.Replace(trySharedSQL),
+		beginBatch: r.Replace(beginBatchSQL), take: r.Replace(takeSQL),
 	}
 }
 
-// endedBySQL appears in the server's error when assertSameTx fails. Plain SQL cannot raise an error,
-// so the statement casts this text to an integer.
-const endedBySQL = "ackafter: the handler ended the transaction that holds its claim"
+func (in *Inbox) expand(sql string) string { return in.placeholders.Replace(sql) }
+
+const (
+	// batchLockTimeout is short because batches can deadlock, which PostgreSQL by default detects only
+	// after a second. The runner then splits the batch.
+	batchLockTimeout = 100 * time.Millisecond
+	// shortLockTimeout is for statements that never need to wait for a handler.
+	shortLockTimeout = 100 * time.Millisecond
+)
+
+const (
+	beginSQL       = `begin isolation level {isolation}`
+	setTimeoutsSQL = `select {set timeouts}`
+	// setRoleSQL sets the role $1. A role that the handler has set may lack privileges on these tables.
+	setRoleSQL = `select pg_catalog.set_config('role', $1::text, true)`
+)
+
+// claimSQL inserts the IDs $2 with the hashes $3 for the subscriber $1, and returns the new IDs. It inserts
+// in sorted order to avoid deadlocks. It also sets the timeouts, which saves a statement.
+const claimSQL = `insert into {processed} (subscriber_id, message_id, payload_hash)
+select $1::text, id, hash from unnest($2::text[], $3::bytea[]) as given (id, hash)
+where (select {set batch timeouts}) is not null
+order by id collate "C"
+on conflict (subscriber_id, message_id) do nothing
+returning message_id`
+
+// claimOneSQL is claimSQL for one ID, and reports the insert in its command tag. Returning no rows
+// makes it a fifth cheaper for the server.
+const claimOneSQL = `insert into {processed} (subscriber_id, message_id, payload_hash)
+values ($1::text, $2::text, case when {set timeouts} is not null then $3::bytea end)
+on conflict (subscriber_id, message_id) do nothing`
+
+// insertRecordSQL, unlike a claim, fails if the record exists.
+const insertRecordSQL = `insert into {processed} (subscriber_id, message_id, payload_hash) values ($1::text, $2::text, $3::bytea)`
+
+// lookupSQL returns the records of the IDs $2. At READ COMMITTED that includes records whose commit the
+// claim waited for.
+const lookupSQL = `select message_id, payload_hash, processed_at, pg_catalog.statement_timestamp() from {processed}
+where subscriber_id = $1::text and message_id = any ($2::text[])`
+
+// assertClaimedSQL fails unless the current transaction inserted the record $2, and assertSameTxSQL unless its
+// ID is $1. Plain SQL cannot raise an error, so they cast the text endedBySQL to an integer.
+const (
+	assertClaimedSQL = `select (case when exists (select from {processed}
+	where subscriber_id = $1::text and message_id = $2::text and xmin = pg_current_xact_id_if_assigned()::xid)
+	then '0' else '` + endedBySQL + `' end)::int`
+	assertSameTxSQL = `select (case when pg_current_xact_id_if_assigned()::text is not distinct from $1::text
+	then '0' else '` + endedBySQL + `' end)::int`
+
+	endedBySQL = "ackafter: the handler ended the transaction that holds its claim"
+)

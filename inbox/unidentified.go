@@ -37,7 +37,7 @@ func (in *Inbox) Claim(ctx context.Context, tx pgx.Tx, subscriber string, m *con
 	case hashesDiffer(m.Hash, hash):
 		return consumer.Mismatch, nil
 	}
-	tag, err = tx.Exec(ctx, in.order.removeBlocked, subscriber, m.ID)
+	tag, err = tx.Exec(ctx, in.expand(removeBehindSQL), subscriber, m.ID)
 	if err != nil {
 		return 0, err
 	}

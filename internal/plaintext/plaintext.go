@@ -23,6 +23,16 @@ func needsEscape(r rune) bool {
 // Line replaces control characters and invalid UTF-8 in s with Go escape sequences.
 func Line(s string) string { return escape(s, "") }
 
+var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
+
+// ShellWord returns s as one word for a POSIX shell, for a command that an operator will paste.
+func ShellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
 // Block is Line, but keeps line feeds and tabs.
 func Block(s string) string { return escape(s, "\n\t") }
 

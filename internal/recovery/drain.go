@@ -11,6 +11,8 @@ type Drain[F any] struct {
 	// this inbox itself may form a batch.
 	Inbox     any
 	KeepOrder bool
+	// OnePerKey limits a batch to one message per key.
+	OnePerKey bool
 	// Limit is the maximum size of a batch. Zero requires a single retry under a lease.
 	Limit int
 	// Pollers is the number of pollers that share the backlog.
@@ -19,12 +21,24 @@ type Drain[F any] struct {
 	More func() bool
 	// OnCount receives the number of messages that are due or behind another one, every few seconds.
 	OnCount func(int64)
+	// OnBlocked receives the keys with the most messages behind a stored one, about once a minute.
+	OnBlocked func(context.Context, BlockedKey)
+	// Identifies reports whether the runner finds the ID of a message that was stored without one.
+	Identifies func(context.Context, F) bool
 	// Blamed is the ID of the message that made a batch fail, or empty if that is unknown.
 	// The runner sets it when RetryDue calls failed.
 	Blamed string
 
-	// The inbox sets these fields in each call.
+	// The inbox sets these fields.
 
+	Taken[F]
+	// Next is an open transaction with the messages of the next call, or nil. The poller must make
+	// that call or close it.
+	Next interface{ Close(context.Context) }
+}
+
+// Taken describes the messages of one call of RetryDue.
+type Taken[F any] struct {
 	// Backlog reports that the call took its messages from a backlog.
 	Backlog bool
 	// Batch has the call's messages in order if there are several. RetryDue calls apply only with the
@@ -32,10 +46,23 @@ type Drain[F any] struct {
 	Batch []F
 	// Finished lists keys of which the backlog has no further message, as far as the inbox knows.
 	Finished [][]byte
-	// Next is an open transaction with the messages of the next call, or nil. The poller must make
-	// that call or close it.
-	Next interface{ Close(context.Context) }
 }
+
+// BlockedKey describes the first stored message of a key, behind which others wait.
+type BlockedKey struct {
+	ID, Reason, Error string
+	Waiting           int64 // messages behind it
+	Keys              int64 // all blocked keys of the subscriber
+}
+
+// These texts in failed_messages.error are stored data.
+const (
+	// DependencyPrefix begins the error of a message that waits for a dependency
+	// that its handler reports as unavailable.
+	DependencyPrefix = "waiting for a dependency: "
+	// Identified is the error of an unidentified message that is due because a runner has found its ID.
+	Identified = "a corrected Config.MessageID finds the ID of this message"
+)
 
 type drainKey struct{}
 

@@ -1,8 +1,8 @@
-// Package attribution decides whether an ambiguous error, such as a missing column, is the
-// fault of one message or an outage.
+// Package attribution decides whether an error affects only some messages or all of them. Examples
+// are a missing column, and a dependency that a handler reports as unavailable.
 //
 // A message that fails is parked while the others continue. If another message commits and
-// the parked one fails again, it is at fault. While nothing commits, parked messages are
+// the parked one fails again, its failure is isolated. While nothing commits, parked messages are
 // retried one at a time. Unlike a circuit breaker, the tracker never blocks a message that
 // has not been tried, because that message may be the one that commits.
 package attribution
@@ -20,14 +20,17 @@ const (
 	maxKnownErrors  = 100
 )
 
-// Tracker orders failures and commits. It is safe for concurrent use. All exported fields
-// must be set before use. The functions run under the tracker's lock.
+// Tracker orders failures and commits. It is safe for concurrent use. Isolated and Park require all
+// exported fields. The functions run under the tracker's lock.
 type Tracker struct {
-	Timeout     time.Duration                  // after which a message is at fault even without a commit
-	Delay       func(probes int) time.Duration // before the next parked message is retried
-	OnUndecided func(err error)                // a message failed twice, but too few failed for a pause
+	Timeout     time.Duration                             // after which an ambiguous error is isolated even without a commit
+	Quiet       time.Duration                             // without a commit, after which an unavailable dependency is a pause
+	Delay       func(probes int, f Failure) time.Duration // before the next parked message is retried
+	OnUndecided func(err error)                           // a message failed twice, but too few failed for a pause
 	OnPause     func(reason error)
 	OnResume    func(downtime time.Duration)
+
+	committedAt atomic.Int64 // in Unix nanoseconds
 
 	failed  atomic.Int64 // sequence number of the latest message to fail
 	commits atomic.Int64
@@ -35,6 +38,7 @@ type Tracker struct {
 
 	mu     sync.Mutex
 	parked []func() bool
+	latest Failure          // of a parked message
 	timer  *time.Timer      // nil while no probe is scheduled
 	probes int              // since the last commit
 	known  map[string]int64 // errors that were a message's fault, with its sequence number
@@ -50,14 +54,18 @@ type Pending struct {
 	atFault bool
 }
 
-// Tries returns how often the message was passed to MessageAtFault.
-func (p Pending) Tries() int { return p.tries }
+// Waited returns the time since the message first failed.
+func (p Pending) Waited() time.Duration { return time.Since(p.since) }
 
-// Failure describes an ambiguous error.
+// Overtaken reports whether another message has committed between the first failure and start.
+func (p Pending) Overtaken(start Snapshot) bool { return p.seq <= start.cleared }
+
+// Failure describes an error. Unless it is a Dependency, it is ambiguous: it may be the message's fault.
 type Failure struct {
-	Err      error
-	Text     string // identifies the same error in other messages
-	DiskFull bool
+	Err        error
+	Text       string // identifies the same error in other messages
+	DiskFull   bool
+	Dependency bool // only another message's commit isolates it
 }
 
 // Snapshot is the tracker's position at the start of an attempt. Events that overlap the
@@ -78,18 +86,30 @@ func (t *Tracker) RecordFailure(p *Pending) {
 	}
 }
 
-// MessageAtFault records a failed attempt and reports whether it counts against the message.
-func (t *Tracker) MessageAtFault(p *Pending, f Failure, start Snapshot) bool {
+// Isolated records a failed attempt, and reports whether the failure spares other messages.
+func (t *Tracker) Isolated(p *Pending, f Failure, start Snapshot) (isolated bool) {
 	t.RecordFailure(p)
 	p.tries++
-	if f.DiskFull {
-		return t.fillsDisk(p, start)
-	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	switch {
+	case f.Dependency:
+		isolated = p.Overtaken(start)
+	case f.DiskFull:
+		isolated = t.fillsDisk(p, start)
+	default:
+		isolated = t.atFault(p, f, start)
+	}
+	if !isolated && p.seq > t.cleared.Load() {
+		t.report(*p, f)
+	}
+	return isolated
+}
+
+func (t *Tracker) atFault(p *Pending, f Failure, start Snapshot) bool {
 	first, known := t.known[f.Text]
 	switch {
-	case p.atFault, p.seq <= start.cleared:
+	case p.atFault, p.Overtaken(start):
 	case known && first <= start.cleared && t.Unresolved() < outageThreshold: // others committed despite this error
 	case t.expired(p):
 	default:
@@ -107,7 +127,7 @@ func (t *Tracker) MessageAtFault(p *Pending, f Failure, start Snapshot) bool {
 
 // fillsDisk requires a new commit for each attempt: the last one may have used the remaining space.
 func (t *Tracker) fillsDisk(p *Pending, start Snapshot) bool {
-	if p.seq <= start.cleared {
+	if p.Overtaken(start) {
 		*p = Pending{}
 		return true
 	}
@@ -124,6 +144,24 @@ func (t *Tracker) expired(p *Pending) bool {
 	return p.tries >= minTries && waited > t.Timeout
 }
 
+// report begins a pause if a failure that is not isolated seems to affect all messages.
+func (t *Tracker) report(p Pending, f Failure) {
+	widespread := p.tries > 1 && t.Unresolved() >= outageThreshold // all ready messages precede a second try
+	if f.Dependency {
+		widespread = t.IsQuiet()
+	}
+	switch {
+	case widespread, f.DiskFull && p.tries >= minTries:
+		if t.reason == nil {
+			t.OnPause(f.Err)
+			t.since = time.Now()
+		}
+		t.reason = f.Err
+	case p.tries == 2 && !f.Dependency:
+		t.OnUndecided(f.Err)
+	}
+}
+
 // Park calls wake after the next commit, or when the message is due as a probe. wake runs
 // under the tracker's lock, and returns false if the message no longer exists.
 func (t *Tracker) Park(p Pending, f Failure, wake func() bool) {
@@ -133,23 +171,14 @@ func (t *Tracker) Park(p Pending, f Failure, wake func() bool) {
 		wake()
 		return
 	}
-	widespread := p.tries > 1 && t.Unresolved() >= outageThreshold // all ready messages precede a second try
-	if widespread || (p.tries >= minTries && f.DiskFull) {
-		if t.reason == nil {
-			t.OnPause(f.Err)
-			t.since = time.Now()
-		}
-		t.reason = f.Err
-	} else if p.tries == 2 {
-		t.OnUndecided(f.Err)
-	}
+	t.latest = f
 	t.parked = append(t.parked, wake)
 	t.scheduleProbe()
 }
 
 func (t *Tracker) scheduleProbe() {
 	if t.timer == nil && len(t.parked) > 0 {
-		t.timer = time.AfterFunc(t.Delay(t.probes+1), t.probe)
+		t.timer = time.AfterFunc(t.Delay(t.probes+1, t.latest), t.probe)
 	}
 }
 
@@ -169,6 +198,7 @@ func (t *Tracker) probe() {
 // an unresolved failure, the pause ends and all parked messages are woken.
 func (t *Tracker) RecordCommit(start Snapshot) {
 	t.commits.Add(1)
+	t.committedAt.Store(time.Now().UnixNano())
 	if start.failed <= t.cleared.Load() {
 		return
 	}
@@ -188,6 +218,9 @@ func (t *Tracker) RecordCommit(start Snapshot) {
 		t.timer = nil
 	}
 }
+
+// IsQuiet reports whether nothing has committed for Tracker.Quiet.
+func (t *Tracker) IsQuiet() bool { return time.Since(time.Unix(0, t.committedAt.Load())) > t.Quiet }
 
 // Commits returns how often RecordCommit was called.
 func (t *Tracker) Commits() int64 { return t.commits.Load() }

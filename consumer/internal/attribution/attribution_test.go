@@ -14,14 +14,14 @@ import (
 func newTracker(events *[]string) *Tracker {
 	return &Tracker{
 		Timeout:     time.Minute,
-		Delay:       func(int) time.Duration { return time.Second },
+		Delay:       func(int, Failure) time.Duration { return time.Second },
 		OnUndecided: func(error) { *events = append(*events, "undecided") },
 		OnPause:     func(error) { *events = append(*events, "pause") },
 		OnResume:    func(time.Duration) { *events = append(*events, "resume") },
 	}
 }
 
-func TestMessageAtFault(t *testing.T) {
+func TestIsolated(t *testing.T) {
 	t.Parallel()
 	// In a script, a letter is a failure of that message, in upper case if it must count.
 	// "+" is a commit, and "." is a little more than the timeout.
@@ -40,7 +40,7 @@ func TestMessageAtFault(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				tracker := newTracker(nil)
+				tracker := newTracker(new([]string))
 				var messages [26]Pending
 				for i, step := range []byte(strings.ToLower(c.script)) {
 					switch step {
@@ -49,7 +49,7 @@ func TestMessageAtFault(t *testing.T) {
 					case '.':
 						time.Sleep(tracker.Timeout + time.Second)
 					default:
-						got := tracker.MessageAtFault(&messages[step-'a'], Failure{Text: "no column", DiskFull: c.diskFull}, tracker.Snapshot())
+						got := tracker.Isolated(&messages[step-'a'], Failure{Text: "no column", DiskFull: c.diskFull}, tracker.Snapshot())
 						require.Equal(t, c.script[i] != step, got, "step %d", i)
 					}
 				}
@@ -60,16 +60,16 @@ func TestMessageAtFault(t *testing.T) {
 
 func TestOverlappingCommitProvesNothing(t *testing.T) {
 	t.Parallel()
-	tracker := newTracker(nil)
+	tracker := newTracker(new([]string))
 	var p Pending
 	beforeFailure := tracker.Snapshot()
 	tracker.RecordFailure(&p)
 	tracker.RecordCommit(beforeFailure)
-	require.False(t, tracker.MessageAtFault(&p, Failure{}, tracker.Snapshot()))
+	require.False(t, tracker.Isolated(&p, Failure{}, tracker.Snapshot()))
 	beforeCommit := tracker.Snapshot()
 	tracker.RecordCommit(beforeCommit)
-	require.False(t, tracker.MessageAtFault(&p, Failure{}, beforeCommit))
-	require.True(t, tracker.MessageAtFault(&p, Failure{}, tracker.Snapshot()))
+	require.False(t, tracker.Isolated(&p, Failure{}, beforeCommit))
+	require.True(t, tracker.Isolated(&p, Failure{}, tracker.Snapshot()))
 }
 
 func TestParkedMessagesProbeUntilCommit(t *testing.T) {
@@ -79,8 +79,8 @@ func TestParkedMessagesProbeUntilCommit(t *testing.T) {
 		tracker, f, woken := newTracker(&events), Failure{Err: io.EOF}, make(chan int, outageThreshold)
 		for i := range outageThreshold {
 			var p Pending
-			tracker.MessageAtFault(&p, f, tracker.Snapshot())
-			tracker.MessageAtFault(&p, f, tracker.Snapshot())
+			tracker.Isolated(&p, f, tracker.Snapshot())
+			tracker.Isolated(&p, f, tracker.Snapshot())
 			tracker.Park(p, f, func() bool { woken <- i; return true })
 		}
 		since, reason := tracker.State()

@@ -158,9 +158,9 @@ func (q *Queue[T]) acquireKey(n *Node[T], key []byte) bool {
 }
 
 // Take offers ready items to accept, oldest first, until full returns true or none is left.
-// Declined items stay queued. If chain is true, accepting an item also offers the next one
-// with its key. Both functions run under the queue's lock.
-func (q *Queue[T]) Take(chain bool, full func() bool, accept func(T) bool) {
+// Declined items stay queued. If chain is not nil and returns true, accepting an item also offers
+// the next one with its key. The functions run under the queue's lock.
+func (q *Queue[T]) Take(chain, full func() bool, accept func(T) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var successors minHeap[T] // these stay blocked unless they are accepted
@@ -186,7 +186,7 @@ func (q *Queue[T]) Take(chain bool, full func() bool, accept func(T) bool) {
 		if from == &successors {
 			n.key.unblock()
 		}
-		if chain && len(n.blocked()) > 0 {
+		if len(n.blocked()) > 0 && chain != nil && chain() {
 			heap.Push(&successors, n.blocked()[0])
 		}
 	}
@@ -349,6 +349,13 @@ func (q *Queue[T]) Ready() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.ready)
+}
+
+// Blocked returns the number of items that wait for the key of a taken item.
+func (q *Queue[T]) Blocked(item T) int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(item.node().blocked())
 }
 
 // Active returns the number of items that are neither done, delayed nor suspended. It includes blocked items.

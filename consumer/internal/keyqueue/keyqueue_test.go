@@ -22,7 +22,7 @@ func keyed(key, id string) *item { return &item{key: key, id: id} }
 
 // takeOne returns nil if no item is ready.
 func takeOne(q *Queue[*item]) (t *item) {
-	q.Take(false, func() bool { return t != nil }, func(first *item) bool {
+	q.Take(nil, func() bool { return t != nil }, func(first *item) bool {
 		t = first
 		return true
 	})
@@ -212,7 +212,7 @@ func TestRequeuedChainKeepsOrder(t *testing.T) {
 	q := New[*item](10)
 	q.Add(keyed("a", "a1"), keyed("", "declined"), keyed("a", "a2"), keyed("a", "a3"), keyed("a", "a4"))
 	var chain []*item
-	q.Take(true, func() bool { return len(chain) == 3 }, func(i *item) bool {
+	q.Take(func() bool { return true }, func() bool { return len(chain) == 3 }, func(i *item) bool {
 		if i.key == "a" {
 			chain = append(chain, i)
 		}

@@ -1,0 +1,28 @@
+package consumer
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/recovery"
+)
+
+// attrWaiting is the number of messages that wait behind the one that a log line names.
+const attrWaiting = "ackafter.waiting"
+
+// logBlocked names a stored message that blocks its key, and the command that releases the key.
+func (p *retryPoller[Tx]) logBlocked(ctx context.Context, k recovery.BlockedKey) {
+	operands := "--subscriber " + plaintext.ShellWord(p.subscriber) + " -- " + plaintext.ShellWord(k.ID)
+	p.log.LogAttrs(ctx, slog.LevelWarn, "messages wait behind one that was set aside",
+		slog.String(attrID, k.ID), slog.Int64(attrWaiting, k.Waiting), slog.Int64("ackafter.blocked_keys", k.Keys),
+		slog.String("ackafter.reason", k.Reason), slog.String(attrError, k.Error),
+		slog.String("ackafter.remedy", "remove the cause, or discard the message instead of retrying it"),
+		slog.String("ackafter.command", "ackafter failures retry "+operands))
+}
+
+// awaitsDependency names a message whose handler reports an outage while other messages succeed.
+func (l messageLog) awaitsDependency(ctx context.Context, m *Message, waiting int, err error) {
+	l.LogAttrs(ctx, slog.LevelWarn, "message waits for an unavailable dependency, and so does its key; other messages continue",
+		append(messageAttrs(m), slog.Int(attrWaiting, waiting), slog.Any(attrError, err))...)
+}

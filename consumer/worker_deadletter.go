@@ -1,0 +1,82 @@
+package consumer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// publishDeadLetter publishes t.failure, retrying through outages. It returns zero unless
+// the broker confirmed it.
+func (w *worker[Tx]) publishDeadLetter(ctx context.Context, t *task) Verdict {
+	circuit := &w.deadLetters.breaker
+	first := !t.publishTried
+	t.publishTried = true
+	if first && circuit.Tripped() {
+		return w.publishDuringOutage(ctx, t)
+	}
+	for {
+		token, ok := circuit.Allow(w.stream.stop)
+		if !ok {
+			circuit.ResetIfIdle()
+			return 0
+		}
+		err := w.deadLetters.publish(ctx, *t.failure)
+		switch {
+		case err == nil:
+			circuit.Success(token)
+			return SetAside
+		case ctx.Err() != nil:
+			circuit.Cancel(token)
+			circuit.ResetIfIdle()
+			return 0
+		case errors.Is(err, ErrRefused):
+			circuit.Success(token)
+			w.handleRefusal(ctx, t, err)
+			return 0
+		}
+		circuit.Trip(token, fmt.Errorf("dead letters: %w", err))
+		if other := w.takeUntriedDeadLetter(); other != nil { // the other workers may all be waiting
+			w.setAside(ctx, other)
+		}
+	}
+}
+
+// isUntriedDeadLetter reports whether t is a dead letter that has not failed to be published.
+// It may be published during an outage of the destination, because its success would end that.
+func (w *worker[Tx]) isUntriedDeadLetter(t *task) bool {
+	return t.failure != nil && w.policy.goesToDeadLetter(*t.failure) && !t.pastIDLimit && !t.publishTried
+}
+
+// takeUntriedDeadLetter returns such a task from the queue, or nil.
+func (w *worker[Tx]) takeUntriedDeadLetter() (found *task) {
+	w.stream.queue.Take(nil, func() bool { return found != nil }, func(t *task) bool {
+		if w.isUntriedDeadLetter(t) {
+			found = t
+		}
+		return found != nil
+	})
+	return found
+}
+
+// publishDuringOutage tries t once while another dead letter probes the destination. After a
+// failure, t waits for the end of the outage like any other message.
+func (w *worker[Tx]) publishDuringOutage(ctx context.Context, t *task) Verdict {
+	if err := w.deadLetters.publish(ctx, *t.failure); err != nil {
+		w.stream.queue.RequeueAfter(t, 0)
+		return 0
+	}
+	return SetAside
+}
+
+// recordDeadLetter tells an inbox with a timeline about f. Dead letters do not depend on the database,
+// so a failure is only logged.
+func (w *worker[Tx]) recordDeadLetter(ctx context.Context, f Failure) {
+	recorder, ok := w.inbox.(deadLetterRecorder)
+	if !ok {
+		return
+	}
+	if err := recorder.RecordDeadLetter(ctx, w.subscriber, f); err != nil {
+		w.log.warn(ctx, "a dead letter was published, but is missing from the timeline", err)
+	}
+}

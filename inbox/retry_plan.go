@@ -1,0 +1,251 @@
+package inbox
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/ackafter/ackafter/consumer"
+)
+
+// plannedRow is a message of a retryPlan.
+type plannedRow struct {
+	id, topic  string
+	reason     consumer.Reason
+	size       int
+	needsLease bool
+	mayFail    bool // so it shares no transaction
+}
+
+// chain is a run of messages with one key that can be retried in this order, or one message without a key.
+type chain struct {
+	key       string // a hash; empty without a key
+	rows      []plannedRow
+	taken     int  // how many of rows are in the open transaction
+	rank      int  // from 1, in the order in which the chains became due; zero if it must await its turn
+	continued bool // earlier rows have just had their turn
+}
+
+func (c *chain) hasMore() bool { return c.taken < len(c.rows) }
+
+func (c *chain) remainder() *chain {
+	return &chain{key: c.key, rows: c.rows[c.taken:], continued: true}
+}
+
+// endAtPause drops the rows from the first one with a paused topic.
+func (c *chain) endAtPause(topics []string) {
+	for _, topic := range topics {
+		if i := slices.IndexFunc(c.rows, func(r plannedRow) bool { return r.topic == topic }); i >= 0 {
+			c.rows = c.rows[:i]
+		}
+	}
+}
+
+// searchResult builds chains from the rows of searchSQL.
+type searchResult struct {
+	chains []*chain
+	ended  bool // the last chain has met a row that is not ready, which its later rows must not overtake
+}
+
+func (r *searchResult) addRow(values [][]byte) {
+	key := string(values[0])
+	row := plannedRow{id: string(values[1]), topic: string(values[2]), size: intOf(values[3]), reason: consumer.Reason(values[4])}
+	row.needsLease = isTrue(values[6])
+	row.mayFail = row.reason == consumer.ReasonWaiting
+	if key == "" || len(r.chains) == 0 || r.chains[len(r.chains)-1].key != key {
+		r.chains = append(r.chains, &chain{key: key})
+		r.ended = false
+	}
+	r.ended = r.ended || !isTrue(values[5])
+	if !r.ended {
+		last := r.chains[len(r.chains)-1]
+		last.rows = append(last.rows, row)
+	}
+}
+
+// retryPlan lists a part of a subscriber's due messages, so that one search serves many transactions. Other
+// processes may have listed the same messages. It is safe for concurrent use.
+type retryPlan struct {
+	searching sync.Mutex
+	floor     []byte // a timestamptz for dueSince, or nil; guarded by searching
+
+	mu         sync.Mutex
+	next       []*chain // their turn has already come
+	chains     []*chain
+	rows       int // of next and chains
+	expires    time.Time
+	overloaded bool // the previous plan expired before it was finished
+	turn       int
+	successes  int             // retries since a search last found nothing
+	reserved   map[string]bool // the keys that this process is retrying
+	stillDue   map[string]bool // IDs whose last attempt left them due
+	rolledBack []string        // see trust
+}
+
+const (
+	// planLifetime bounds how long a message that becomes due waits for the next search.
+	planLifetime     = 2 * time.Second
+	backlogThreshold = 4 // successful retries that indicate a backlog
+	maxStillDue      = 10_000
+	maxRolledBack    = 64
+)
+
+// outdated reports whether the next retry needs a search.
+func (p *retryPlan) outdated() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.rows == 0 || time.Now().After(p.expires)
+}
+
+// replace installs the result of a search that took the given time.
+func (p *retryPlan) replace(chains []*chain, took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.overloaded = p.rows > 0
+	p.expires = time.Now().Add(max(planLifetime, 10*took))
+	p.next = nil
+	p.chains = slices.DeleteFunc(chains, func(c *chain) bool { return len(c.rows) == 0 })
+	p.rows = 0
+	for i, c := range p.chains {
+		p.rows += len(c.rows)
+		if first := c.rows[0]; first.reason != consumer.ReasonBehind && !p.stillDue[first.id] {
+			c.rank = i + 1
+		}
+	}
+	if p.rows == 0 {
+		p.successes = 0
+	}
+}
+
+// pop removes the chain whose turn it is, and reserves its key. It returns nil if there is none.
+func (p *retryPlan) pop() *chain {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.rows > 0 {
+		from, i := &p.next, 0
+		if len(p.next) == 0 {
+			from, i = &p.chains, p.choose()
+		}
+		c := (*from)[i]
+		*from = slices.Delete(*from, i, i+1)
+		p.rows -= len(c.rows)
+		if c.key == "" {
+			return c
+		}
+		if !p.reserved[c.key] {
+			p.reserved[c.key] = true
+			return c
+		}
+	}
+	return nil
+}
+
+// choose returns the index of the most overdue chain. While retries cannot keep up, every other turn goes
+// to the chain that became due last, which would otherwise wait for the whole backlog. Postponed messages
+// become due again and again, so they and the others take turns at that.
+func (p *retryPlan) choose() (best int) {
+	p.turn++
+	if !p.overloaded || p.turn%2 == 0 {
+		return 0
+	}
+	bestScore := 0
+	for i, c := range p.chains {
+		score := c.rank
+		if postponed := c.rows[0].reason == consumer.ReasonWaiting; score > 0 && postponed == (p.turn%4 == 1) {
+			score += 1 << 30
+		}
+		if score > bestScore {
+			best, bestScore = i, score
+		}
+	}
+	return best
+}
+
+// putBack returns chains to the plan and releases their keys. A chain that has had its turn goes last.
+func (p *retryPlan) putBack(chains ...*chain) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range chains {
+		delete(p.reserved, c.key)
+		p.rows += len(c.rows)
+		if c.continued {
+			p.chains = append(p.chains, c)
+		} else {
+			p.next = append(p.next, c)
+		}
+	}
+}
+
+// release lets other pollers have the keys of chains.
+func (p *retryPlan) release(chains ...*chain) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range chains {
+		delete(p.reserved, c.key)
+	}
+}
+
+// skipAhead continues at a random chain, because another process is working on the first ones.
+func (p *retryPlan) skipAhead() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.chains) > 1 {
+		i := rand.IntN(len(p.chains))
+		p.chains = slices.Concat(p.chains[i:], p.chains[:i])
+	}
+}
+
+// recordSuccess counts a committed batch. Messages that follow it in its key are a backlog at once.
+func (p *retryPlan) recordSuccess(b *retryBatch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.successes++
+	if b.chains[0].hasMore() {
+		p.successes += backlogThreshold
+	}
+}
+
+// recordStillDue keeps a message that fails without a delay from passing for one that has just become due.
+func (p *retryPlan) recordStillDue(id string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stillDue == nil || len(p.stillDue) >= maxStillDue {
+		p.stillDue = map[string]bool{}
+	}
+	p.stillDue[id] = true
+}
+
+func (p *retryPlan) backlogLikely() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.successes >= backlogThreshold
+}
+
+func (p *retryPlan) size() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.rows
+}
+
+// trust records a transaction that this process has rolled back, so that its ID in the xmax of a row
+// is not taken for a crash.
+func (p *retryPlan) trust(xid string) {
+	full, err := strconv.ParseUint(xid, 10, 64)
+	if err != nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rolledBack = append(p.rolledBack, strconv.FormatUint(full%(1<<32), 10))
+	p.rolledBack = p.rolledBack[max(0, len(p.rolledBack)-maxRolledBack):]
+}
+
+// exclusions returns the reserved keys and the trusted transactions for searchSQL.
+func (p *retryPlan) exclusions() (keys, transactions []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Keys(p.reserved)), slices.Clone(p.rolledBack)
+}

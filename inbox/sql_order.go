@@ -1,0 +1,82 @@
+package inbox
+
+// This file has the statements that keep the order of a key. The function placeholders replaces the names in
+// braces, and $1 is always the subscriber. The head of a key is its oldest row in failed_messages.
+// The updates leave locked rows to the next sweep.
+
+const (
+	// ofKey selects the rows of the key k through the index on its hash.
+	ofKey = `subscriber_id = $1::text and sha256(message_key) = sha256(k) and message_key = k`
+	// draining is true for a head f whose key may soon be free.
+	draining = `(f.reason = 'behind' or ` + dueOrLeased + `)`
+)
+
+// useIndexesSQL makes the statements that follow it in a transaction use the index that delivers their order.
+// failed_messages is usually empty, and then every plan looks cheap: a scan of the table, or of an index
+// that only selects the subscriber. Either would read all of a sudden backlog for each key or ID.
+const (
+	useIndexesSQL   = `select pg_catalog.set_config('enable_seqscan', 'off', true), pg_catalog.set_config('enable_sort', 'off', true)`
+	resetIndexesSQL = `select pg_catalog.set_config('enable_seqscan', null, true), pg_catalog.set_config('enable_sort', null, true)`
+)
+
+// behindSQL reports whether the key $2 has a row.
+const behindSQL = `select exists (select from (select $2::bytea) given (k), {failed} where ` + ofKey + `)`
+
+// storedKeysSQL returns those of the keys $2 that have a row, whether each is draining, and whether its
+// lock was granted; see maxKeyLocks. The server would plan it anew each time, so one key has storedKeySQL.
+const (
+	storedKeysSQL = storedKeyColumns + ` from unnest($2::bytea[]) given (k), ` + headOfKey
+	storedKeySQL  = storedKeyColumns + ` from (select $2::bytea) given (k), ` + headOfKey
+
+	storedKeyColumns = `select k, draining,
+	case when row_number() over () <= {max key locks} then pg_catalog.pg_try_advisory_xact_lock_shared({lock of k}) end`
+	headOfKey = `lateral (select message_id, reason, ` + draining + ` as draining from {failed} f
+		where ` + ofKey + ` order by sequence limit 1) head`
+)
+
+// These statements lock the key $2 until the end of the transaction.
+const (
+	trySharedSQL      = `select pg_catalog.pg_try_advisory_xact_lock_shared({lock of $2})`
+	awaitSharedSQL    = `select pg_catalog.pg_advisory_xact_lock_shared({lock of $2})::text`
+	awaitExclusiveSQL = `select pg_catalog.pg_advisory_xact_lock({lock of $2})::text`
+)
+
+// unblockSQL makes the heads of the keys $2 due if they only wait for a predecessor. It uses arrays
+// because, without table statistics, the server would evaluate an IN subquery for every row.
+const unblockSQL = `update {failed} set next_attempt_at = now()
+where subscriber_id = $1::text and message_id = any (array(select message_id from {failed}
+	where subscriber_id = $1::text and next_attempt_at is null and message_id = any (array(
+		select message_id from unnest($2::bytea[]) given (k), ` + headOfKey + `
+		where reason = 'behind'))
+	for no key update skip locked))`
+
+// sweepSQL is unblockSQL for all keys. It reads two rows per key, however many the key has: heads finds
+// the first row that is behind, with one index lookup per key, and the update checks that it is the head.
+const sweepSQL = `with recursive heads as (
+	(` + behindRows + ` order by sha256(message_key), sequence limit 1)
+	union all
+	select next.* from heads, lateral (` + behindRows + ` and sha256(message_key) > heads.key
+		order by sha256(message_key), sequence limit 1) next)
+update {failed} set next_attempt_at = now()
+where (subscriber_id, message_id) in (select subscriber_id, message_id from {failed}
+	where subscriber_id = $1::text and next_attempt_at is null and message_id = any (array(select message_id from heads
+		where sequence = (select min(sequence) from {failed} where subscriber_id = $1::text and sha256(message_key) = heads.key)))
+	for no key update skip locked)`
+
+const behindRows = `select sha256(message_key) as key, message_id, sequence from {failed} where subscriber_id = $1::text and reason = 'behind'`
+
+// countSQL returns the number of rows that are due or behind, up to a limit.
+const countSQL = `select count(*) from (
+	(select from {failed} where subscriber_id = $1::text and next_attempt_at <= now() limit 1000000)
+	union all
+	(select from {failed} where subscriber_id = $1::text and reason = 'behind' limit 1000000)) waiting`
+
+// blockedSQL returns the heads with the most rows behind them, for recovery.BlockedKey. It leaves out a
+// head that will be retried, unless that has blocked its key for a minute.
+const blockedSQL = `select message_id, reason, left(error, 1000), waiting, count(*) over ()
+from (select key, count(*) as waiting from (` + behindRows + ` limit 100000) behind group by key) keys,
+	lateral (select message_id, reason, error, failed_at, next_attempt_at from {failed}
+		where subscriber_id = $1::text and sha256(message_key) = key and message_key is not null
+		order by sequence limit 1) head
+where reason <> 'behind' and (next_attempt_at is null or failed_at < now() - interval '1 minute')
+order by waiting desc, message_id limit 10`

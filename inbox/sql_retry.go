@@ -1,0 +1,189 @@
+package inbox
+
+// This file has the statements that store, find and retry the rows of failed_messages. The function
+// placeholders replaces the names in braces, and $1 is always the subscriber. The comments use these terms:
+//
+//   - A lease postpones a row and increments unfinished. It is committed before the retry begins, and
+//     counts as a crash unless the retry ends it.
+//   - A batch takes rows without a lease. If its process dies, they keep the aborted transaction in xmax.
+//   - A chain is the rows of one key that can be retried in the order of sequence, or one row without a key.
+
+// These conditions and expressions are about a row f.
+const (
+	// runnable also accepts a row that only waits for its predecessors, which the caller must check.
+	runnable = `coalesce(f.next_attempt_at <= now(), f.reason = 'behind' and f.unfinished = 0)`
+	// dueOrLeased has a coalesce to keep the planner off the index on next_attempt_at. After a bulk retry,
+	// its statistics still show no due rows, and the statement would read all of them for each key.
+	dueOrLeased = `coalesce(f.next_attempt_at <= now() or (f.next_attempt_at is not null and f.unfinished > 0), false)`
+	inTurn      = `(f.reason <> 'behind' or ` + firstOfKey + `)`
+	keyHash     = `case when octet_length(f.message_key) > 0 then encode(sha256(f.message_key), 'hex') else '' end`
+	firstOfKey  = `coalesce(f.sequence = (select e.sequence from {failed} e
+		where e.subscriber_id = $1::text and sha256(e.message_key) = sha256(f.message_key) and e.message_key = f.message_key
+		order by e.sequence limit 1), true)`
+
+	// messageColumns is what scanMessage decodes. If the table lacks the column properties, that name
+	// resolves to the null of the outer query, so that one statement works with both schemas.
+	messageColumns = `message_id, reason, error, attempts, message_type, topic, message_key, body,
+	header_keys, header_values, message_time, position, now() - failed_at,
+	(select (select properties::text from (select f.*) stored) from (select null::text as properties) absent)`
+)
+
+// insertSQL stores a message. Its RETURNING makes it fail if row-level security would hide the row,
+// which would then never be retried.
+const (
+	insertSQL               = insertColumns + `) ` + insertValues + `) returning message_id`
+	insertWithPropertiesSQL = insertColumns + `, properties) ` + insertValues + `, $15::text::jsonb) returning message_id`
+
+	insertColumns = `insert into {failed} (subscriber_id, message_id, reason, error, attempts, next_attempt_at,
+	message_type, topic, message_key, body, header_keys, header_values, message_time, position`
+	insertValues = `values ($1::text, $2::text, $3::text, $4::text, $5::int, now() + $6::interval,
+	$7::text, $8::text, $9::bytea, $10::bytea, $11::bytea[], $12::bytea[], $13::timestamptz, $14::text`
+)
+
+// hasPropertiesSQL reports whether the table $1 has the optional column properties.
+const hasPropertiesSQL = `select exists (select from pg_catalog.pg_attribute
+	where attrelid = pg_catalog.to_regclass($1::text) and attname = 'properties')`
+
+// searchSettingsSQL precedes pollSQL and searchSQL; see useIndexesSQL.
+const searchSettingsSQL = useIndexesSQL + `, pg_catalog.set_config('enable_bitmapscan', 'off', true),
+	pg_catalog.set_config('jit', 'off', true), pg_catalog.set_config('lock_timeout', '{short timeout}', true)`
+
+// dueSince selects the rows that became due at the floor $2 or later. While an old snapshot exists, the index
+// keeps an entry for every finished retry, and a scan without a floor would read them all.
+const dueSince = `subscriber_id = $1::text and next_attempt_at between coalesce($2::timestamptz, '-infinity') and now()`
+
+// pollSQL reports whether any row is due, and returns the next floor. Its margin is for transactions that
+// make a row due and commit later. A row below the floor waits for the next sweep, which resets it.
+const pollSQL = `select first is not null, coalesce(first, now()) - interval '1 minute'
+from (select (select next_attempt_at from {failed} where ` + dueSince + ` order by next_attempt_at limit 1) as first) due`
+
+// searchSQL lists chains for searchResult.addRow, the most overdue first. The parameters are:
+//
+//	$2 the floor; see dueSince
+//	$3 the paused topics
+//	$4 the hashes of the keys that this process is retrying
+//	$5 the transactions that this process has rolled back
+//	$6 consumer.Config.KeepOrder
+//
+// Its steps are:
+//
+//   - due reads both ends of the due rows, so that a backlog does not hide a row that has just become due.
+//   - keys finds out which chains are whole: they have every row of their key, because the first one is
+//     ready. Other chains have only the due and leased rows. With KeepOrder, the runner sends those back
+//     behind the first.
+//   - The last query reads the chains, which share a budget of rows.
+const searchSQL = `with due as materialized (
+	(` + dueRows + ` order by next_attempt_at limit 1000)
+	union
+	(` + dueRows + ` order by next_attempt_at desc limit 200)),
+keys as materialized (
+	select key, k, min(next_attempt_at) as since, min(sequence) as first,
+		$6::text::bool and (select ` + draining + ` from {failed} f where ` + ofKey + ` order by sequence limit 1) as whole
+	from due where key <> '' group by key, k)
+select key, message_id, topic, size, reason, ready, needs_lease from (
+	select next_attempt_at as since, sequence as first, key, message_id, topic, size, reason, sequence, ready, needs_lease
+	from due where key = ''
+	union all
+	select since, first, key, message_id, topic, size, reason, sequence, ready, needs_lease or ($6::text::bool and not whole)
+	from keys, lateral (select ` + listedColumns + ` from {failed} f
+		where ` + ofKey + ` and (whole or (` + unpaused + ` and ` + dueOrLeased + ` and ` + inTurn + `))
+		order by sequence limit (select least(1000, 16000 / greatest(count(*), 1)) from keys)) chain
+) listed order by since, first, key, sequence`
+
+const (
+	// In dueRows, nullif hides conditions from the planner, which might expect no row to pass and sort the table.
+	dueRows = `select next_attempt_at, message_key as k, ` + keyHash + ` as key, ` + listedColumns + `
+		from {failed} f where ` + dueSince + `
+		and nullif(` + unpaused + ` and ` + keyHash + ` <> all ($4::text[]) and not ` + inBatch + ` and ` + inTurn + `, false) is not null`
+
+	listedColumns = `message_id, topic, coalesce(octet_length(body), 0) as size, reason, sequence,
+		` + runnable + ` and ` + unpaused + ` and not ` + inBatch + ` as ready,
+		unfinished > 0 or ` + touched + ` or starts_with(message_id, '` + unidentifiedPrefix + `')
+			or coalesce(octet_length(body), 0) > 1048576 or (reason = 'behind' and not $6::text::bool) as needs_lease`
+
+	unpaused = `topic <> all ($3::text[])`
+	// touched may mean a crash. An update after SELECT FOR UPDATE leaves its own transaction in xmax.
+	touched = `not ({xmax} = 0 or {xmax} = {xmin} or {xmax}::text = any ($5::text[]))`
+	// inBatch is true if the transaction in xmax is still running. It only saves a futile lease.
+	inBatch = `(` + touched + ` and ({xmax} = any (array(select pg_snapshot_xip(pg_current_snapshot())::xid))
+			or age({xmax}) between 0 and (select age(pg_snapshot_xmax(pg_current_snapshot())::xid))))`
+)
+
+// beginBatchSQL follows the begin of a batch, and returns its transaction ID.
+const beginBatchSQL = `select pg_catalog.pg_current_xact_id()::text, {set short timeouts}`
+
+// takeSQL deletes and returns those of the rows $2 that are still runnable, and locks their keys. It never
+// waits. It finds each ID as an ordered range, because only the primary key delivers that order; see
+// useIndexesSQL. The last condition excludes rows of other partitions that have the same ctid.
+const takeSQL = `with f as (
+	delete from {failed} where ctid = any (array(
+		select r.ctid from unnest($2::text[]) given (id), lateral (select ctid from {failed} f
+			where subscriber_id = $1::text and message_id between id and id and unfinished = 0 and ` + runnable + `
+			and case when octet_length(message_key) > 0 then pg_catalog.pg_try_advisory_xact_lock({lock of message_key}) else true end
+			order by message_id for update skip locked) r))
+	and nullif(subscriber_id = $1::text and message_id = any ($2::text[]), false) is not null
+	returning *)
+select ` + messageColumns + ` from f`
+
+// beginShortSQL also has each statement planned for the table's current size. failed_messages is usually
+// empty, and a plan that was cached then would take quadratic time on a sudden backlog.
+const beginShortSQL = `begin isolation level read committed read write; set local lock_timeout = {short timeout}; ` +
+	`set local plan_cache_mode = force_custom_plan`
+
+const byID = `subscriber_id = $1::text and message_id = $2::text`
+
+// leaseSQL leases the row $2 for the interval $4, unless an earlier row of its key is due or leased. A postponed
+// row does not count as earlier, because it may be waiting for a later one. $3 has the paused topics.
+const leaseSQL = `update {failed} set unfinished = unfinished + 1, next_attempt_at = now() + $4::interval
+where (subscriber_id, message_id) = (select subscriber_id, message_id
+	from (select message_key as k, sequence as own from {failed} where ` + byID + `) leased, {failed} f
+	where ` + byID + ` and ` + runnable + ` and ` + inTurn + `
+	and (select true from {failed} f where ` + ofKey + ` and octet_length(k) > 0 and sequence < own
+		and reason not in ('behind', 'waiting') and ` + unpaused + ` and ` + dueOrLeased + ` order by sequence limit 1) is null
+	for update of f skip locked)`
+
+// lockSQL locks and returns the leased row $2, followed by its crashes, whether it is behind another
+// row, and the transaction ID.
+const lockSQL = `select ` + messageColumns + `,
+	unfinished - 1, not ` + firstOfKey + `, pg_current_xact_id()::text
+from {failed} f where ` + byID + `
+for update`
+
+// storeSQL ends a lease with the reason $3, the error $4, the attempts $5 and the delay $6. When a
+// message has only waited so far, and now leaves that state, its age starts again.
+const storeSQL = `update {failed}
+set reason = $3::text, error = $4::text, attempts = $5::int, unfinished = 0,
+	next_attempt_at = now() + $6::interval, last_failed_at = now(),
+	failed_at = case when (reason = 'behind' and $3::text <> 'behind')
+		or (attempts = 0 and starts_with(error, {dependency prefix}) and not starts_with($4::text, {dependency prefix}))
+		then now() else failed_at end
+where ` + byID
+
+// These statements are about the row $2.
+const (
+	// isStoredSQL reports whether storeSQL was committed with the attempts $3.
+	isStoredSQL = `select exists (select from {failed} where ` + byID + ` and attempts = $3::int and unfinished = 0)`
+	isLeasedSQL = `select exists (select from {failed} where ` + byID + ` and unfinished > 0)`
+
+	// releaseSQL undoes a lease. releaseUnlockedSQL skips a locked row.
+	releaseSQL         = `update {failed} set unfinished = unfinished - 1, next_attempt_at = now() where ` + byID + ` and unfinished > 0`
+	releaseUnlockedSQL = `update {failed} set unfinished = unfinished - 1, next_attempt_at = now()
+where (subscriber_id, message_id) = (select subscriber_id, message_id from {failed}
+	where ` + byID + ` and unfinished > 0 for update skip locked)`
+
+	storeStackSQL   = `update {failed} set stack = $3::text where ` + byID
+	removeSQL       = `delete from {failed} where ` + byID
+	removeBehindSQL = removeSQL + ` and reason = 'behind'`
+	removeRecordSQL = `delete from {processed} where ` + byID
+)
+
+// unidentifiedSQL returns the next rows that have no ID and wait for an operator, after the row with the
+// failed_at $2 and the ID $3. The last column is failed_at.
+const unidentifiedSQL = `select ` + messageColumns + `, failed_at from {failed} f
+where subscriber_id = $1::text and reason = 'unidentified' and next_attempt_at is null
+	and (failed_at, message_id) > (coalesce($2::timestamptz, '-infinity'), $3::text) and coalesce(octet_length(body), 0) <= 1048576
+order by failed_at, message_id limit 500`
+
+// identifiedSQL makes the rows $2 due with the error $3.
+const identifiedSQL = `update {failed} set next_attempt_at = now(), error = $3::text
+where subscriber_id = $1::text and message_id = any ($2::text[]) and reason = 'unidentified' and next_attempt_at is null`

@@ -1,0 +1,26 @@
+package main
+
+var retriesMutants = []mutant{
+	{"retries: a stored message has no immediate attempts", "consumer/retry_policy.go",
+		"s.failure.RetryIn = s.delay", "s.failure.RetryIn = time.Minute", "./test/simulation", "LoadStaysSustainable/error"},
+	{"retries: an immediate attempt waits for the next poll", "consumer/retry_poller_result.go",
+		"p.group.pollAfter(f.RetryIn)", "", "./test/simulation", "LoadStaysSustainable/RetryAfter"},
+	{"retries: a key sleeps through the whole delay", "consumer/retry_policy.go",
+		"case p.keepOrder && len(a.m.Key) > 0", "case false && len(a.m.Key) > 0", "./test/simulation", "KeysResumeSoon"},
+	{"retries: time behind counts toward Postpone", "inbox/sql_retry.go",
+		"then now() else failed_at end", "then failed_at else failed_at end", "./test/simulation", "PostponeLimit"},
+	{"retries: a plan never expires", "inbox/retry_plan.go",
+		" || time.Now().After(p.expires)", "", "./test/simulation", "DoNotDelay/one_long_key"},
+	{"retries: the most overdue message always goes first", "inbox/retry_plan.go",
+		"p.overloaded = p.rows > 0", "p.overloaded = false", "./test/simulation", "DoNotDelay/postponed"},
+	{"retries: a message that stays due passes for a new one", "inbox/retry_plan.go",
+		" && !p.stillDue[first.id]", "", "./test/simulation", "DoNotDelay/contention"},
+	{"retries: a Batch handler gets a key twice", "consumer/stream.go",
+		"!s.onePerKey ||", "true ||", "./test/simulation", "OneMessagePerKey"},
+	{"retries: a Batch handler gets a stored key twice", "inbox/retry_take.go",
+		"if s.request.OnePerKey {", "if false {", "./test/simulation", "OneMessagePerKey"},
+	{"retries: a blocked key is silent", "inbox/retry_sweep.go",
+		"s.request.OnBlocked(ctx, k)", "", "./test/simulation", "BlockedKeyIsLogged"},
+	{"retries: a wrong MessageID runs what a corrected one has released", "consumer/retry_poller_attempt.go",
+		"!ok && f.Error == recovery.Identified", "false && f.Error == recovery.Identified", "./test/simulation", "CorrectedMessageID"},
+}
