@@ -194,6 +194,7 @@ func conditionOf(r Report) condition {
 func (h *Heartbeat) sample() {
 	s := h.cfg.Sample()
 	s.Streams = s.Streams[:min(len(s.Streams), maxStreams)]
+	s.Subscriptions = s.Subscriptions[:min(len(s.Subscriptions), maxStreams)]
 	h.latest = h.history.add(time.Now(), s)
 	h.latest.MayBeIdle = h.cfg.MayBeIdle
 	for _, p := range h.pauses {

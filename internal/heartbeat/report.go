@@ -63,6 +63,11 @@ type Sample struct {
 	// Streams names up to maxStreams of the worker's StreamCount streams.
 	Streams     []string `json:"streams,omitempty"`
 	StreamCount int      `json:"stream_count,omitempty"`
+	// Subscriptions lists what the source reads. Workers with a common element divide its messages.
+	Subscriptions []string `json:"subscriptions,omitempty"`
+	// SharedSeconds is how long the worker has been receiving from a queue that does not assign each key
+	// to one worker. It begins with the first message of the current subscription.
+	SharedSeconds float64 `json:"shared_seconds,omitempty"`
 	// Handled and Failed count messages since the worker started. A failed message was set aside
 	// because of its own error.
 	Handled int64 `json:"handled"`

@@ -33,6 +33,7 @@ type Part struct {
 // A Budget is safe for concurrent use.
 type Budget struct {
 	waiting atomic.Int32
+	spare   chan struct{} // a lock; see WithSpareConn
 
 	mu        sync.Mutex
 	main      source
@@ -80,7 +81,7 @@ var budgets sync.Map // weak.Pointer[pgxpool.Pool] to weak.Pointer[Budget]
 
 // BudgetOf returns the Budget that all users of pool share. Call it once and keep the result.
 func BudgetOf(pool *pgxpool.Pool) *Budget {
-	b := &Budget{main: source{pool: pool, size: max(maxConns(pool)-1, 1)}, shares: map[Part]*share{}}
+	b := &Budget{main: source{pool: pool, size: max(maxConns(pool)-1, 1)}, shares: map[Part]*share{}, spare: make(chan struct{}, 1)}
 	key := weak.Make(pool)
 	value := weak.Make(b)
 	for {

@@ -72,6 +72,35 @@ func (b *Budget) tick() (unused *pgxpool.Pool, done bool) {
 	return nil, false
 }
 
+// WithSpareConn is [WithConn] with a connection that no other user of the pool is waiting for. If the
+// pool has none, it opens a temporary one. All callers together open at most one at a time.
+func (b *Budget) WithSpareConn(ctx context.Context, fn func(*pgxpool.Conn) error) error {
+	pool := b.main.pool
+	if !isFull(pool) {
+		return WithConn(ctx, pool, fn)
+	}
+	select {
+	case b.spare <- struct{}{}:
+		defer func() { <-b.spare }()
+	case <-ctx.Done():
+		return exhausted(pool, ctx.Err())
+	}
+	if !isFull(pool) { // it was full of other callers
+		return WithConn(ctx, pool, fn)
+	}
+	temporary, err := NewLike(ctx, pool, 1)
+	if err != nil {
+		return err
+	}
+	defer temporary.Close()
+	return WithConn(ctx, temporary, fn)
+}
+
+func isFull(pool *pgxpool.Pool) bool {
+	stat := pool.Stat()
+	return stat.AcquiredConns()+stat.ConstructingConns() >= stat.MaxConns()
+}
+
 // NewLike returns a pool of the given size that has the settings and hooks of pool. It connects on first use.
 func NewLike(ctx context.Context, pool *pgxpool.Pool, size int32) (*pgxpool.Pool, error) {
 	cfg := pool.Config()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
@@ -115,4 +116,16 @@ func TestBudgetDoesWithoutARejectedExtension(t *testing.T) {
 	for range 3 {
 		take(t, budget, pgtx.Part{})
 	}
+}
+
+func TestCallersShareOneSpareConnection(t *testing.T) {
+	t.Parallel()
+	pool := newPool(t, 1, nil)
+	hold(t, pool)
+	budget := pgtx.BudgetOf(pool)
+	require.NoError(t, budget.WithSpareConn(t.Context(), func(*pgxpool.Conn) error {
+		err := budget.WithSpareConn(within(t, time.Second), func(*pgxpool.Conn) error { return nil })
+		require.ErrorIs(t, err, pgtx.ErrPoolExhausted)
+		return nil
+	}))
 }

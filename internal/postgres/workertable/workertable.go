@@ -88,7 +88,7 @@ from oldest where age > (select age(xmin) from {schema}.worker_activity where mi
 
 // Store implements heartbeat.Store for one worker. It is not safe for concurrent use.
 type Store struct {
-	pool   *pgxpool.Pool
+	budget *pgtx.Budget
 	schema string
 	expand *strings.Replacer
 
@@ -101,7 +101,7 @@ type access struct{ pauses, report, activity bool }
 
 // New returns a Store. It does not connect.
 func New(pool *pgxpool.Pool, schema string) *Store {
-	return &Store{pool: pool, schema: schema, expand: strings.NewReplacer("{schema}", pgx.Identifier{schema}.Sanitize())}
+	return &Store{budget: pgtx.BudgetOf(pool), schema: schema, expand: strings.NewReplacer("{schema}", pgx.Identifier{schema}.Sanitize())}
 }
 
 // Exchange implements heartbeat.Store. It skips what the tables or the role's privileges do not allow.
@@ -111,7 +111,8 @@ func (s *Store) Exchange(ctx context.Context, b heartbeat.Beat) (reply heartbeat
 	if !probe && s.access == (access{}) {
 		return heartbeat.Reply{PausesRead: true}, nil
 	}
-	err = s.withConn(ctx, func(conn *pgconn.PgConn) (err error) {
+	err = s.budget.WithSpareConn(ctx, func(pooled *pgxpool.Conn) (err error) {
+		conn := pooled.Conn().PgConn()
 		if probe {
 			if err := s.probe(ctx, conn); err != nil {
 				return err
@@ -124,24 +125,6 @@ func (s *Store) Exchange(ctx context.Context, b heartbeat.Beat) (reply heartbeat
 		s.probed = time.Time{}
 	}
 	return reply, err
-}
-
-// withConn calls f with a connection that no other user of the pool is waiting for.
-func (s *Store) withConn(ctx context.Context, f func(*pgconn.PgConn) error) error {
-	pool := s.pool
-	if stat := pool.Stat(); stat.AcquiredConns()+stat.ConstructingConns() >= stat.MaxConns() {
-		cfg := pool.Config() // a pool, so that hooks such as BeforeConnect run
-		cfg.MaxConns = 1
-		cfg.MinConns = 0
-		cfg.MinIdleConns = 0
-		extra, err := pgxpool.NewWithConfig(ctx, cfg)
-		if err != nil {
-			return err
-		}
-		defer extra.Close()
-		pool = extra
-	}
-	return pgtx.WithConn(ctx, pool, func(conn *pgxpool.Conn) error { return f(conn.Conn().PgConn()) })
 }
 
 func (s *Store) probe(ctx context.Context, conn *pgconn.PgConn) error {
@@ -238,6 +221,7 @@ func reportArgs(b heartbeat.Beat) [][]byte {
 	r.LastError = storable(r.LastError)
 	r.Streams = storableList(r.Streams)
 	r.Delayed = storableList(r.Delayed)
+	r.Subscriptions = storableList(r.Subscriptions)
 	r.Longest = storableCall(r.Longest)
 	r.Hung = storableCall(r.Hung)
 	if r.Stuck != nil {
