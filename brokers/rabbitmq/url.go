@@ -69,7 +69,7 @@ func parseURL(raw string) (amqp.URI, error) {
 		return amqp.URI{}, errors.New("rabbitmq: Config.URL is empty: the format is amqp://user:password@host:port/vhost")
 	}
 	scheme, rest, found := strings.Cut(raw, "://")
-	if !found {
+	if !found || strings.ContainsAny(scheme, ":@") { // the :// may be part of a password
 		return amqp.URI{}, errors.New("rabbitmq: Config.URL has no scheme: it must begin with amqp:// or amqps://")
 	}
 	if s := strings.ToLower(scheme); s != "amqp" && s != "amqps" {

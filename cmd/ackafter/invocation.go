@@ -149,10 +149,9 @@ func (c *invocation) poolConfig() (*pgxpool.Config, error) {
 	if c.url+c.getenv("PGHOST")+c.getenv("PGPORT")+c.getenv("PGDATABASE")+c.getenv("PGUSER")+c.getenv("PGSERVICE") == "" {
 		return nil, errors.New("no database is configured: set DATABASE_URL to " + example + ", or set PGHOST and PGDATABASE")
 	}
-	cfg, err := pgxpool.ParseConfig(strings.TrimPrefix(strings.TrimSpace(c.url), "jdbc:"))
-	if err != nil { // not wrapped: pgx cannot always redact the password in a malformed string
-		return nil, errors.New("invalid connection string: DATABASE_URL must look like " + example +
-			", with special characters in the password percent-encoded, a valid sslmode, and certificate files that exist")
+	cfg, err := pgtx.ParseConfig(strings.TrimPrefix(strings.TrimSpace(c.url), "jdbc:"))
+	if err != nil {
+		return nil, fmt.Errorf("DATABASE_URL: %w", err)
 	}
 	cfg.ConnConfig.ConnectTimeout = cmp.Or(cfg.ConnConfig.ConnectTimeout, connectTimeout)
 	if c.command.name != "check" { // check must use the same query mode as the workers

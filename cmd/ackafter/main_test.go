@@ -144,6 +144,7 @@ func TestWithoutADatabase(t *testing.T) {
 		"": "set DATABASE_URL",
 		"postgres://u:secret@" + listener.Addr().String():    "cannot reach the database",
 		"postgres://u:secret%zz@" + listener.Addr().String(): "percent-encoded",
+		"postgres://u:a@secret@" + listener.Addr().String():  "percent-encoded",
 	} {
 		s := &shell{t: t, env: map[string]string{"DATABASE_URL": address}}
 		for _, line := range everyCommand() {

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -81,7 +82,7 @@ func Open(t *testing.T, c Config) *DB {
 // connect opens the admin pool, which is closed when the test ends, and determines the search path.
 func (db *DB) connect(t *testing.T) {
 	t.Helper()
-	cfg, err := pgxpool.ParseConfig(db.DatabaseURL)
+	cfg, err := pgtx.ParseConfig(db.DatabaseURL)
 	if err != nil {
 		t.Fatalf("parse the database URL: %v", err)
 	}
