@@ -4,13 +4,9 @@ import (
 	"fmt"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/sourcelink"
 	"github.com/ackafter/ackafter/internal/unwrap"
 )
-
-// subscriptionLister is a source that can say what it reads.
-type subscriptionLister interface {
-	Subscriptions() []string
-}
 
 // checkSubscriptions returns an error if two consumers compete for the same messages. Each would get
 // only some of them, and the broker would consider the rest delivered.
@@ -29,7 +25,7 @@ func checkSubscriptions(consumers []Consumer) error {
 }
 
 func subscriptionsOf(source consumer.Source) []string {
-	if lister, ok := unwrap.Find[subscriptionLister](source); ok {
+	if lister, ok := unwrap.Find[sourcelink.SubscriptionLister](source); ok {
 		return lister.Subscriptions()
 	}
 	return nil

@@ -103,7 +103,7 @@ func (w *wiring) build(ctx context.Context, r registrations) error {
 	for _, component := range r.components {
 		w.add(fmt.Sprintf("%T", component), component)
 	}
-	w.runnables = append(w.runnables, cleaner{w.cfg.forRetention(w.conns.pool), w.runners}, newOutboxWatch(w.cfg, w.conns.pool, publishers))
+	w.runnables = append(w.runnables, cleaner{w.cfg.forRetention(w.conns.pool), w.runners}, newWatch(w.cfg, w.conns.pool, consumers, publishers))
 
 	for _, check := range r.checks {
 		if err := w.admin.awaitDatabase(ctx, withTimeout(check)); err != nil {

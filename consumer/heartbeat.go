@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/heartbeat"
+	"github.com/ackafter/ackafter/internal/sourcelink"
+	"github.com/ackafter/ackafter/internal/unwrap"
 )
 
 // startHeartbeat begins to report the runner's state.
@@ -59,6 +61,7 @@ func (r *Runner[Tx]) sample() heartbeat.Sample {
 		s.LastError = errorText(last.err)
 	}
 	r.monitor.sampleWaiting(&s)
+	r.monitor.sampleSharing(&s)
 	for _, stream := range h.Streams {
 		s.Streams = append(s.Streams, stream.Name)
 		s.Retrying += stream.Retrying
@@ -121,6 +124,18 @@ func (m *monitor) sampleWaiting(s *heartbeat.Sample) {
 		s.Lag.Paused = s.Lag.Messages
 	case s.Lag.Shared: // the topics of the messages that are still in a queue are unknown
 		s.Lag.Paused = min(heldPaused, s.Lag.Own)
+	}
+}
+
+// sampleSharing adds what an app needs to detect workers that compete for messages.
+func (m *monitor) sampleSharing(s *heartbeat.Sample) {
+	if lister, ok := optional[sourcelink.SubscriptionLister](m.source.source); ok {
+		s.Subscriptions = lister.Subscriptions()
+	}
+	for _, stream := range m.streams.list() {
+		if shared, ok := unwrap.Find[sourcelink.SharedStream](stream.source); ok {
+			s.SharedSeconds = max(s.SharedSeconds, shared.ReceivingFor().Seconds())
+		}
 	}
 }
 

@@ -89,6 +89,15 @@ func (s *Source) Traits() consumer.Traits {
 	return consumer.Traits{Serial: true, TypeOptional: true, RedeliveryUnknown: !s.cfg.TrustDeliveryAttempt}
 }
 
+// Subscriptions describes the subscription. Sources with a common element divide its messages among
+// themselves, so an app rejects two consumers that have one.
+func (s *Source) Subscriptions() []string {
+	if s.Validate() != nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("subscription %q", fullName(s.cfg.Client, "subscriptions", s.cfg.Subscription))}
+}
+
 // Check implements [consumer.Checker]. It rejects a subscription that is missing or does not suit
 // the configuration, and a [consumer.Mux] with SkipUnknown but no Type function. It warns if the
 // delivery limit is too low or the settings may not be read.

@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"sync"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -41,7 +42,8 @@ type stream struct {
 	ackGaps     int       // unsettled deliveries with a tag below highest
 	highest     uint64    // the highest tag that is settled
 	pending     pendingAcks
-	closing     bool // Ack is rejected
+	closing     bool      // Ack is rejected
+	firstAt     time.Time // of the first delivery
 
 	lastTag uint64               // of the last delivery that entered the list
 	early   map[uint64]*delivery // see pushInOrder
@@ -73,6 +75,9 @@ func (s *stream) receive(deliveries <-chan amqp.Delivery) {
 		d.raw.Acknowledger = d
 		d.raw.Body = trimmed(raw.Body)
 		s.mu.Lock()
+		if s.firstAt.IsZero() {
+			s.firstAt = time.Now()
+		}
 		s.monitor.observe(&d.raw)
 		s.pushInOrder(d)
 		s.mu.Unlock()
@@ -91,6 +96,16 @@ func trimmed(body []byte) []byte {
 
 // Name returns "queue " and the queue's name.
 func (s *stream) Name() string { return s.name }
+
+// ReceivingFor implements sourcelink.SharedStream.
+func (s *stream) ReceivingFor() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.firstAt.IsZero() || syncutil.Closed(s.ended) {
+		return 0
+	}
+	return time.Since(s.firstAt)
+}
 
 func (s *stream) Next(ctx context.Context, n int) ([]*consumer.Message, error) {
 	for {

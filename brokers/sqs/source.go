@@ -74,6 +74,18 @@ func (*Source) System() string { return "aws_sqs" }
 // Traits implements [consumer.TraitsReporter].
 func (*Source) Traits() consumer.Traits { return consumer.Traits{Serial: true, TypeOptional: true} }
 
+// Subscriptions describes the queue. Sources with a common element divide its messages among themselves,
+// so an app rejects two consumers that have one.
+func (s *Source) Subscriptions() []string {
+	switch {
+	case s.Validate() != nil:
+		return nil
+	case s.cfg.Queue == queueName(s.cfg.Queue): // another client may use another account
+		return []string{fmt.Sprintf("queue %q of the SQS client %p", s.cfg.Queue, s.cfg.Client)}
+	}
+	return []string{fmt.Sprintf("queue %q", s.cfg.Queue)}
+}
+
 // Check implements [consumer.Checker]. It rejects a missing queue, KeepOrder on a standard queue,
 // and a [consumer.Mux] with SkipUnknown but no Type function. It warns if maxReceiveCount is too low
 // or may not be read.

@@ -4,12 +4,28 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
+
+// SubscriptionLister is a source that can say what it reads. Sources with a common element divide
+// its messages among themselves. The elements are logged and stored, so they must hold no secret.
+type SubscriptionLister interface {
+	Subscriptions() []string
+}
+
+// SharedStream is a stream whose broker may deliver the messages of one key to several workers.
+type SharedStream interface {
+	// ReceivingFor returns the time since the first delivery. It is zero before that, and once the stream has ended.
+	ReceivingFor() time.Duration
+}
 
 // KafkaSubscriptions returns the result of a Kafka source's Subscriptions method, which is the same
 // for every client library.
 func KafkaSubscriptions(brokers []string, group string, topics []string) []string {
 	cluster := strings.Join(slices.Sorted(slices.Values(brokers)), ",")
+	if strings.Contains(cluster, "@") { // the source rejects an address with a password
+		return nil
+	}
 	var subscriptions []string
 	for _, topic := range topics {
 		subscriptions = append(subscriptions, fmt.Sprintf("topic %q with the group %q at %s", topic, group, cluster))

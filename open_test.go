@@ -1,0 +1,82 @@
+package ackafter_test
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/migrations"
+)
+
+func TestOpenRejectsAMisreadPassword(t *testing.T) {
+	t.Parallel()
+	_, err := ackafter.Open(t.Context(), ackafter.Config{
+		DatabaseURL: "postgres://app:first@second@127.0.0.1:1/shop", Keep: day,
+		ConfigurePool: func(*pgxpool.Config) { t.Fatal("Open is about to connect") },
+	})
+	require.ErrorContains(t, err, "%40")
+	require.NotContains(t, err.Error(), "second")
+}
+
+// serveTLSRequests responds to each request for TLS with reply, and then with an unknown certificate.
+func serveTLSRequests(t *testing.T, reply string) (address string) {
+	https := httptest.NewTLSServer(http.NotFoundHandler())
+	https.Close()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	var serving sync.WaitGroup
+	t.Cleanup(func() { _ = listener.Close(); serving.Wait() })
+	serving.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			_, _ = io.ReadFull(conn, make([]byte, 8))
+			_, _ = io.WriteString(conn, reply)
+			_ = tls.Server(conn, &tls.Config{Certificates: https.TLS.Certificates}).Handshake()
+			_ = conn.Close()
+		}
+	})
+	return listener.Addr().String()
+}
+
+func TestOpenDoesNotWaitForAServerWithTheWrongTLS(t *testing.T) {
+	t.Parallel()
+	for _, reply := range []string{"N", "S"} {
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+		_, err := ackafter.Open(ctx, ackafter.Config{DatabaseURL: "postgres://" + serveTLSRequests(t, reply) + "/shop?sslmode=verify-full", Keep: day})
+		require.ErrorContains(t, err, "check sslmode")
+		require.NoError(t, ctx.Err())
+		cancel()
+	}
+}
+
+func TestOwnPoolBesideTheDefaultSchemaCausesAWarning(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.MustExec(t, "create database %s")
+	t.Cleanup(func() { f.MustExec(t, "drop database %s with (force)") })
+	u, err := url.Parse(f.cfg.DatabaseURL)
+	require.NoError(t, err)
+	u.Path = "/" + f.Schema
+	f.cfg.DatabaseURL = ""
+	f.cfg.Pool = pgtest.Pool(t, u.String())
+	t.Cleanup(f.cfg.Pool.Close)
+	f.open()
+	require.Zero(t, f.log.count("outbox.Writer.Schema"))
+	require.NoError(t, migrations.Apply(t.Context(), f.cfg.Pool, migrations.Config{}))
+	f.open()
+	require.Equal(t, 1, f.log.count("outbox.Writer.Schema"))
+}

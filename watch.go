@@ -1,0 +1,96 @@
+package ackafter
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/outbox"
+)
+
+// watch warns about configuration errors that involve other processes. Nothing fails because of
+// them, and only the database shows them.
+type watch struct {
+	pool   *pgxpool.Pool
+	log    *slog.Logger
+	schema string
+
+	keepsOrder map[string]bool // by the name of each consumer
+	published  map[string]bool // the destinations that have a publisher
+	warned     map[string]bool
+}
+
+func newWatch(cfg Config, pool *pgxpool.Pool, consumers []consumer.Config[pgx.Tx], publishers []outbox.Config) *watch {
+	w := &watch{pool: pool, log: cfg.Logger, schema: cfg.Schema,
+		keepsOrder: map[string]bool{}, published: map[string]bool{}, warned: map[string]bool{}}
+	for _, c := range consumers {
+		w.keepsOrder[c.Subscriber] = c.KeepOrder
+	}
+	for _, p := range publishers {
+		w.published[p.Destination] = true
+	}
+	return w
+}
+
+// Run implements consumer.Runnable. It checks less often over time, down to once a minute.
+func (w *watch) Run(ctx context.Context) error {
+	checks := []func(context.Context) error{w.checkOutbox, w.checkWorkers}
+	for delay := time.Second; syncutil.Sleep(ctx, delay); delay = min(2*delay, time.Minute) {
+		// A check ends if its table is missing or the role may not read it. The parts report other errors.
+		checks = slices.DeleteFunc(checks, func(check func(context.Context) error) bool { return pgerr.IsUndefinedOrDenied(check(ctx)) })
+	}
+	return nil
+}
+
+// warn logs each distinct line once.
+func (w *watch) warn(ctx context.Context, text string, attrs ...any) {
+	line := fmt.Sprint(text, attrs)
+	if !w.warned[line] {
+		w.warned[line] = true
+		w.log.WarnContext(ctx, text, attrs...)
+	}
+}
+
+// readIndexed returns the rows of a query in which %[1]s stands for table. It reads through an index,
+// because a scan would read every page that a past backlog has left empty.
+func readIndexed[T any](ctx context.Context, w *watch, table, sql string, scan pgx.RowToFunc[T]) (found []T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	var b pgx.Batch // one implicit transaction
+	b.Queue(`select pg_catalog.set_config('enable_seqscan', 'off', true), pg_catalog.set_config('jit', 'off', true)`)
+	b.Queue(fmt.Sprintf(sql, pgx.Identifier{w.schema, table}.Sanitize())).Query(func(rows pgx.Rows) (err error) {
+		found, err = pgx.CollectRows(rows, scan)
+		return err
+	})
+	err = w.pool.SendBatch(ctx, &b).Close()
+	return found, err
+}
+
+// waitingDestinationsSQL skips through the primary key to the first event of each shard and destination.
+// It selects the destinations of those that another process has had five seconds to publish.
+const waitingDestinationsSQL = `with recursive heads as (
+	(select shard, destination, created_at from %[1]s order by shard, destination, seq limit 1)
+	union all
+	select following.* from heads, lateral (select shard, destination, created_at from %[1]s
+		where (shard, destination) > (heads.shard, heads.destination) order by shard, destination, seq limit 1) following)
+select distinct destination from (select * from heads limit 1000) sample where created_at < now() - interval '5 seconds'`
+
+// checkOutbox warns about events that wait although the app has no publisher for them.
+func (w *watch) checkOutbox(ctx context.Context) error {
+	destinations, err := readIndexed(ctx, w, "outbox", waitingDestinationsSQL, pgx.RowTo[string])
+	for _, destination := range destinations {
+		if !w.published[destination] {
+			w.warn(ctx, "events are waiting, and this app has no publisher for their destination: "+
+				"call App.Publish or App.Local, or check the process that publishes them", "ackafter.destination", destination)
+		}
+	}
+	return err
+}
