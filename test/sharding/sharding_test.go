@@ -19,13 +19,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
+	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
-	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
@@ -37,7 +38,7 @@ var quiet = slog.New(slog.DiscardHandler)
 type shard struct {
 	*pgtest.DB
 	proxy   *faultproxy.Proxy
-	inbox   *inbox.Inbox
+	config  ackafter.Config
 	failing atomic.Bool
 }
 
@@ -45,9 +46,8 @@ func newShard(t *testing.T) *shard {
 	db := pgtest.New(t)
 	db.MustExec(t, `create table %s.effects (seq serial, body text)`)
 	proxy, url := faultproxy.InFrontOf(t, pgtest.URL(t))
-	in, err := inbox.NewWithConfig(pgtest.Pool(t, url), inbox.Config{Schema: db.Schema})
-	require.NoError(t, err)
-	return &shard{DB: db, proxy: proxy, inbox: in}
+	config := ackafter.Config{DatabaseURL: url, Schema: db.Schema, Keep: time.Hour, SkipSignalHandling: true, Logger: quiet}
+	return &shard{DB: db, proxy: proxy, config: config}
 }
 
 func (s *shard) Handle(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
@@ -89,23 +89,56 @@ func orders(from, to int, tenants ...string) (ms []*consumer.Message) {
 	return ms
 }
 
+func runShards(ctx context.Context, source consumer.Source, shards []string, shardOf func(string) (string, error),
+	configs map[string]ackafter.Config, handler consumer.Handler[pgx.Tx]) error {
+	split := consumer.Split(source, shards, func(m *consumer.Message) (string, error) {
+		return shardOf(m.Headers.Get("tenant"))
+	})
+	scopeIDs := func(c *consumer.Config[pgx.Tx]) {
+		c.MessageID = consumer.ScopedID(consumer.HeaderID("tenant"), consumer.HeaderID("message-id"))
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for _, shard := range shards {
+		group.Go(func() error {
+			app, err := ackafter.Open(ctx, configs[shard]) // waits for this shard only
+			if err != nil {
+				return err
+			}
+			defer app.Close()
+			app.Consume(ackafter.Consumer{Name: "billing", Source: split.Source(shard), Handler: handler, Configure: scopeIDs})
+			return app.Run(ctx)
+		})
+	}
+	return group.Wait()
+}
+
+func TestManualShowsTheTestedCode(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/scaling.md")
+	require.NoError(t, err)
+	source, err := os.ReadFile("sharding_test.go")
+	require.NoError(t, err)
+	block := regexp.MustCompile("(?s)## A database per shard.*?```go\n(.*?)```").FindStringSubmatch(string(page))[1]
+	require.Contains(t, strings.ReplaceAll(string(source), "\t", ""), strings.ReplaceAll(block, "\t", ""))
+}
+
 // start runs a process in which the shards are named "0", "1" and so on.
 func start(t *testing.T, source consumer.Source, shardOf map[string]string, shards ...*shard) (stop func()) {
 	names := []string{"0", "1", "2"}[:len(shards)]
-	split := consumer.Split(source, names, func(m *consumer.Message) (string, error) { return shardOf[m.Headers.Get("tenant")], nil })
-	var runners []consumer.Runnable
+	configs := map[string]ackafter.Config{}
+	byName := map[string]*shard{}
 	for i, s := range shards {
-		r, err := consumer.New(consumer.Config[pgx.Tx]{
-			Subscriber: "billing", Source: split.Source(names[i]), Inbox: s.inbox, Handler: s, KeepOrder: true, Logger: quiet,
-			MessageID: consumer.ScopedID(consumer.HeaderID("tenant"), consumer.HeaderID("message-id")),
-			Probe:     consumer.Backoff{Max: 200 * time.Millisecond},
-		})
-		require.NoError(t, err)
-		runners = append(runners, r)
+		configs[names[i]] = s.config
+		byName[names[i]] = s
 	}
+	handler := consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+		return byName[shardOf[m.Headers.Get("tenant")]].Handle(ctx, tx, m)
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { assert.NoError(t, consumer.RunAll(ctx, runners...)) })
+	running.Go(func() {
+		assert.NoError(t, runShards(ctx, source, names, func(tenant string) (string, error) { return shardOf[tenant], nil }, configs, handler))
+	})
 	t.Cleanup(running.Wait)
 	return func() { cancel(); running.Wait() }
 }
