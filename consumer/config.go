@@ -84,7 +84,9 @@ type Config[Tx any] struct {
 	// Rewind reads Kafka messages again if the database has lost their effects, after a restore or
 	// a failover to an asynchronous standby. The runner stores a checkpoint for each partition before
 	// it commits an offset, and returns to that checkpoint if it finds the offset ahead. An offset
-	// that an operator has set is kept. After a restart of the database, the runner rejoins its group.
+	// that an operator has set is kept, and reported if it skips messages. After a restart of the
+	// database, the runner rejoins its group. Steps and events of messages that may have run before
+	// allow for that, and the schema's scheduled events and delayed retries wait for the replay.
 	//
 	// It needs a source for which CanRewind is true, and an *inbox.Inbox that passes CheckRewind.
 	// See docs/kafka.md. If false, acknowledged work is as durable as the database.
@@ -92,7 +94,8 @@ type Config[Tx any] struct {
 
 	// RewindLimit is the age up to which lost work is repeated automatically. A rewind repeats
 	// external calls, which a provider deduplicates only while it keeps their keys. For older work,
-	// the partition waits and the runner is Paused until an operator runs `ackafter rewinds confirm`.
+	// the partition waits and the runner is Paused until an operator runs `ackafter rewinds confirm`
+	// or `skip`. So it does if the database has no checkpoint, or Kafka has deleted lost messages.
 	// Zero means 1 hour. A negative value requires confirmation of every rewind.
 	RewindLimit time.Duration
 

@@ -21,6 +21,9 @@ func (w *worker[Tx]) reject(t *task, reason Reason, err error) {
 // markRejected makes setting t aside its next step. The caller requeues it.
 func (w *worker[Tx]) markRejected(t *task, reason Reason, err error) {
 	m := *t.m
+	if reason == ReasonMismatch && !w.policy.deadLetter {
+		err = releaseReplayedCopy(&m, err)
+	}
 	f := uncountedFailure(&m, reason, err)
 	if reason == ReasonMismatch { // it is stored under a derived ID, which has had no attempts
 		f.Attempts = 0

@@ -33,6 +33,7 @@ type Inbox struct {
 	layout          atomic.Pointer[layout.Layout] // set by Check
 	layoutGuard     layout.Guard
 	checkpoints     *checkpointtable.Table
+	timers          *checkpointtable.Gate
 	subscribers     sync.Map // subscriber name to *subscriberState
 	prepares        bool     // prepared statements outlive a transaction
 	canDefer        bool     // queued statements may be sent with the commit, which bypasses tracers
@@ -70,7 +71,7 @@ func NewWithConfig(pool *pgxpool.Pool, cfg Config) (*Inbox, error) {
 	conn := pool.Config().ConnConfig
 	r := placeholders(cfg)
 	return &Inbox{pool: pool, budget: pgtx.BudgetOf(pool), cfg: cfg, sql: newStatements(r), placeholders: r, cutoff: newCutoffStatements(cfg),
-		checkpoints: checkpointtable.New(pool, cfg.Schema),
+		checkpoints: checkpointtable.New(pool, cfg.Schema), timers: checkpointtable.NewGate(cfg.Schema),
 		layoutGuard: layout.NewGuard(cfg.Schema), prepares: prepares(conn), canDefer: prepares(conn) && conn.Tracer == nil}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/replay"
 )
 
 type (
@@ -127,7 +128,8 @@ func (s *retrySession) run(ctx context.Context, b *retryBatch, fs []consumer.Fai
 	} else if s.in.canDefer {
 		attempt.Encoder = &s.encoder
 	}
-	done, err := s.conn.Run(s.handlerContext(ctx), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+	replayEnds := func() replay.Ends { return s.in.timers.Ends(s.subscriber) }
+	done, err := s.conn.Run(replay.WithEnds(s.handlerContext(ctx), replayEnds), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
 		err := apply(ctx, tx, fs[0])
 		if position != nil && txguard.AttemptOf(tx).Messages[0] != ms[0] {
 			position = nil // Claim has recorded the real ID

@@ -1,7 +1,9 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,6 +37,9 @@ func (s *retrySession) start(ctx context.Context) error {
 				return s.classifyStoreError(ctx, err)
 			}
 		}
+		if waits, err := s.waitsForReplay(limited); waits || err != nil {
+			return s.classifyStoreError(ctx, err)
+		}
 		err := s.takeNext(ctx, limited)
 		if err != nil && !s.isRejection(err) {
 			return s.classifyStoreError(ctx, err)
@@ -51,6 +56,15 @@ func (s *retrySession) start(ctx context.Context) error {
 		return s.classifyStoreError(ctx, rejected)
 	}
 	return nil
+}
+
+// waitsForReplay reports whether retries are due, but must not run ahead of the replay after a restore.
+func (s *retrySession) waitsForReplay(ctx context.Context) (bool, error) {
+	if s.plan.size() == 0 {
+		return false, nil
+	}
+	open, err := s.in.timers.RetriesMayRun(ctx, s.conn.Pooled, cmp.Or(s.request.Logger, slog.Default()))
+	return !open, err
 }
 
 // takeNext tries to take the next messages of the plan. Loading a leased message has its own timeout.

@@ -113,7 +113,7 @@ func (s *store) transact(ctx context.Context, add func(*pgx.Batch)) error {
 func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, err error) {
 	gateCtx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	if open, err := s.timers.Open(gateCtx, s.pool, log); !open {
+	if open, err := s.timers.EventsMayRun(gateCtx, s.pool, log); !open {
 		return 0, err
 	}
 	err = s.transact(ctx, func(b *pgx.Batch) {

@@ -35,3 +35,9 @@ func TestRewindAfterFailoverUnderLoad(t *testing.T) {
 	t.Parallel()
 	rewindtest.FailoverUnderLoad(t, committingEvery(50*time.Millisecond))
 }
+
+// Guarantee: C13.
+func TestRewindOfAnAppIsSafeOutsideTheDatabase(t *testing.T) {
+	t.Parallel()
+	rewindtest.AppFailover(t, committingEvery(50*time.Millisecond))
+}

@@ -48,3 +48,9 @@ func TestShardsCannotRewind(t *testing.T) {
 	_, err := consumer.New(consumer.Config[struct{}]{Source: split.Source("a"), Rewind: true})
 	require.ErrorContains(t, err, "without Split")
 }
+
+// Guarantee: C13.
+func TestRewindOfAnAppIsSafeOutsideTheDatabase(t *testing.T) {
+	t.Parallel()
+	rewindtest.AppFailover(t, committingEvery(50*time.Millisecond))
+}

@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -80,18 +81,16 @@ func holdOf(rows []Row, waited time.Duration) (hold Hold, ok bool) {
 	return Hold{Restored: moved}, moved || waited < comparisonWait
 }
 
-// EndsOf returns which messages of subscriber may have run before a restore. A position does not name
+// Ends returns, by subscriber, which messages may have run before a restore. A position does not name
 // the topic's ID, so only the latest record of each partition counts.
-func EndsOf(rows []Row, subscriber string) replay.Ends {
-	ends := replay.Ends{}
-	ages := map[string]time.Duration{}
-	for _, r := range rows {
-		name := r.Partition.String()
-		age, known := ages[name]
-		if r.Subscriber == subscriber && (!known || r.Age < age) {
-			ages[name] = r.Age
-			ends[name] = r.RewindFrom
+func Ends(rows []Row) map[string]replay.Ends {
+	oldestFirst := slices.SortedFunc(slices.Values(rows), func(a, b Row) int { return cmp.Compare(b.Age, a.Age) })
+	ends := map[string]replay.Ends{}
+	for _, r := range oldestFirst {
+		if ends[r.Subscriber] == nil {
+			ends[r.Subscriber] = replay.Ends{}
 		}
+		ends[r.Subscriber][r.Partition.String()] = r.RewindFrom
 	}
 	return ends
 }

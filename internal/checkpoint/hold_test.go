@@ -43,12 +43,12 @@ func TestEndsApplyToTheCurrentTopicOfASubscriber(t *testing.T) {
 	row := func(subscriber, topic string, end int64, age time.Duration) Row {
 		return Row{Subscriber: subscriber, Partition: Partition{Topic: topic, Number: 3}, Record: Record{RewindFrom: end, Age: age}}
 	}
-	ends := EndsOf([]Row{
+	ends := Ends([]Row{
 		row("billing", "orders", 20, time.Second),
 		row("shipping", "orders", 50, 0),
 		row("billing", "recreated", -1, time.Second),
 		row("billing", "recreated", 20, time.Hour),
-	}, "billing")
+	})["billing"]
 	for position, want := range map[string]bool{
 		"orders/3@0": true, "orders/3@19": true,
 		"orders/3@20": false, "orders/2@0": false, "recreated/3@0": false, "orders/3": false, "queue orders #17": false,

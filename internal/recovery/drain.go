@@ -1,6 +1,9 @@
 package recovery
 
-import "context"
+import (
+	"context"
+	"log/slog"
+)
 
 // Drain lets one poller's calls of consumer.FailureInbox.RetryDue retry several messages in one
 // transaction, and keep their connection. F is consumer.Failure. It is not safe for concurrent use.
@@ -25,6 +28,8 @@ type Drain[F any] struct {
 	OnBlocked func(context.Context, BlockedKey)
 	// Identifies reports whether the runner finds the ID of a message that was stored without one.
 	Identifies func(context.Context, F) bool
+	// Logger reports that retries wait for a replay.
+	Logger *slog.Logger
 	// Blamed is the ID of the message that made a batch fail, or empty if that is unknown.
 	// The runner sets it when RetryDue calls failed.
 	Blamed string
