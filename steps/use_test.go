@@ -3,6 +3,7 @@ package steps_test
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/idempotency"
+	"github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/steps"
 )
@@ -162,6 +164,39 @@ func TestAStatusDoesNotDecideARefund(t *testing.T) {
 		o.undoOrphan(func() {})
 		o.requireState("done", 0, 0)
 		o.Contains(o.log.String(), "optional behavior is off")
+	})
+}
+
+// Guarantee: S6.
+func TestStatusReportsWorkThatNoWorkerWillFinish(t *testing.T) {
+	run := orders(t)
+	findings := func(o *order) (texts []string) {
+		s, err := status.Read(t.Context(), o.db.Pool, o.db.Schema)
+		o.NoError(err)
+		for _, f := range s.Findings {
+			if f.Code == status.Orphans || f.Code == status.RequestsPending {
+				o.True(f.NeedsAttention())
+				texts = append(texts, f.Text)
+			}
+		}
+		return texts
+	}
+	const age = `update %s.steps set finished_at = now() - interval '2 hours'; update %s.api_idempotency set created_at = now() - interval '2 hours'`
+	run("an orphan", func(o *order) {
+		o.Error(asMessage(o, o.thenFails(o.charge)))
+		o.Empty(findings(o), "a retry may be on its way")
+		o.db.MustExec(t, age)
+		o.Regexp(`^\[1 external call has taken effect without committed work`, fmt.Sprint(findings(o)))
+		o.NoError(asMessage(o, o.charge))
+		o.Empty(findings(o))
+	})
+	run("a 202", func(o *order) {
+		keys, call := o.respond(idempotency.Config{}, 202)
+		o.Empty(findings(o))
+		o.db.MustExec(t, age)
+		o.Regexp(`^\[1 request was accepted with 202`, fmt.Sprint(findings(o)))
+		o.NoError(pgx.BeginFunc(t.Context(), o.db.Pool, func(tx pgx.Tx) error { return keys.Finish(t.Context(), tx, call, idempotency.Answer{}) }))
+		o.Empty(findings(o))
 	})
 }
 

@@ -21,7 +21,7 @@ import (
 func Read(ctx context.Context, pool *pgxpool.Pool, schema string) (*Status, error) {
 	return read(ctx, pool, schema, (*reader).workers, (*reader).pauses, (*reader).knownSubscribers, (*reader).unreported,
 		(*reader).setAside, (*reader).postponed, (*reader).events, (*reader).webhooks, (*reader).steps, (*reader).retention,
-		(*reader).rewinds, (*reader).vacuum)
+		(*reader).orphans, (*reader).pendingRequests, (*reader).rewinds, (*reader).vacuum)
 }
 
 // ReadWorkers is like [Read], but reads only what heartbeats and pauses show.
@@ -70,7 +70,7 @@ func readOnly(ctx context.Context, pool *pgxpool.Pool, f func(pgx.Tx) error) err
 
 func (r *reader) begin(ctx context.Context) (err error) {
 	r.catalog, err = pgtx.ReadCatalog(ctx, r.tx, r.schema, "workers", "worker_activity", "pauses", "processed_messages", "failed_messages",
-		"outbox", "outbox_scheduled", "webhook_deliveries", "steps", "retention", "checkpoints")
+		"outbox", "outbox_scheduled", "webhook_deliveries", "steps", "step_uses", "api_idempotency", "retention", "checkpoints")
 	if err != nil {
 		return err
 	}

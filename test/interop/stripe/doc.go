@@ -1,3 +1,0 @@
-// Package stripe tests the Stripe recipe of docs/payments.md with stripe-go, against a loopback server
-// that follows https://docs.stripe.com/idempotency.
-package stripe
