@@ -21,9 +21,13 @@
 // Undo can detect that another attempt has taken over only in handlers of packages inbox and idempotency. With open
 // rows, or after a failure that follows your own savepoint, it detects only attempts that have committed.
 //
-// A step records up to 32 of the messages and requests that use it. One without that record is listed, but not
-// compensated, by [Store.UndoOrphans]. One with more users is never an orphan, and is kept while any message is set
-// aside. A request is tracked until its key expires.
+// A use is recorded only if the handler's pool has the host, port, database and user of the store's, and the step has
+// the handler's context. Otherwise `ackafter status` does not report the step as an orphan.
+//
+// A step names up to 32 of the messages and requests that run it. [Store.UndoOrphans] skips one with more, or whose
+// request's key has expired. One with more is also kept while any message is set aside.
+//
+// If a row is lost or deleted, only the step's first key can be looked up, not one that it got after a refusal or Resolve.
 //
 // Results and inputs are JSON. If a struct embeds a type with a MarshalJSON method, such as time.Time, its other
 // fields are lost without a warning, so give that field a name.

@@ -1,0 +1,2 @@
+create table orders (id text primary key, customer text not null, cents bigint not null, status text not null, intent text, declined text);
+create table shipments (order_id text not null);
