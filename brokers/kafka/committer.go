@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/segmentio/kafka-go"
@@ -32,8 +31,9 @@ type committer struct {
 	streams     []*stream
 	commitSoon  chan struct{} // signaled when a stream needs a commit to continue
 
-	mu           sync.Mutex // held during a commit
-	unknownUntil time.Time  // until then, an unanswered commit may still be applied
+	// turn is full during a commit. Waiting for a mutex would stop the clock in tests with simulated time.
+	turn         chan struct{}
+	unknownUntil time.Time // until then, an unanswered commit may still be applied
 }
 
 // run commits every interval, and earlier on request or after a failure. When stop is closed, it
@@ -82,8 +82,11 @@ func (c *committer) flushLast() error {
 // canceled, because many partitions may be queued here. It never cancels a commit in flight,
 // which could then be applied after a later one.
 func (c *committer) flush(ctx context.Context) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -123,8 +126,8 @@ func (c *committer) commit(due map[*stream]offset) error {
 // betweenCommits calls f while no commit is in flight. If f lowers an offset, a commit of the
 // previous, higher offset therefore cannot follow it.
 func (c *committer) betweenCommits(f func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.turn <- struct{}{}
+	defer func() { <-c.turn }()
 	f()
 }
 

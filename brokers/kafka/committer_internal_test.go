@@ -18,7 +18,7 @@ func TestFinalCommitIsSentOnce(t *testing.T) {
 	close(stop)
 	for range 100 {
 		tries := 0
-		c := &committer{client: &client{config: Config{}.withDefaults()}, onResult: func(error) { tries++ }, commitSoon: make(chan struct{}, 1)}
+		c := &committer{client: &client{config: Config{}.withDefaults()}, onResult: func(error) { tries++ }, commitSoon: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
 		syncutil.Signal(c.commitSoon)
 		c.run(time.Hour, stop)
 		if tries != 1 {

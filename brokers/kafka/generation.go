@@ -35,7 +35,10 @@ func newGeneration(m *membership, gen *assignment) *generation {
 	g := &generation{
 		client: m.client, member: m.member, tracker: m.tracker, history: m.history, serve: m.serve, assignment: gen,
 		fetcher: newFetcher(m.client.fetch, m.client.config.FetchWait),
-		commits: &committer{client: m.client, gen: gen, keeper: m.keeper, onResult: m.tracker.recordCommit, commitSoon: make(chan struct{}, 1)},
+		commits: &committer{
+			client: m.client, gen: gen, keeper: m.keeper, onResult: m.tracker.recordCommit,
+			commitSoon: make(chan struct{}, 1), turn: make(chan struct{}, 1),
+		},
 	}
 	starts := &startOffsets{client: m.client, history: m.history, partitions: map[string][]int{}, offsets: map[string]map[int]offset{}}
 	assigned := 0
