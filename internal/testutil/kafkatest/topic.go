@@ -9,6 +9,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
+	"net"
 	"slices"
 	"testing"
 	"time"
@@ -40,14 +41,24 @@ type Topic struct {
 	Name    string
 	Group   string
 	API     *kafkago.Client
+	Dial    Dial // nil for the real network
 }
+
+// Dial opens a connection to a broker.
+type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // New creates a topic, which is deleted at the end of the test.
 func New(t testing.TB, brokers []string, partitions int) *Topic {
 	t.Helper()
-	transport := &kafkago.Transport{MetadataTTL: 200 * time.Millisecond}
+	return NewVia(t, nil, brokers, partitions)
+}
+
+// NewVia is like [New], for brokers that are reached through dial.
+func NewVia(t testing.TB, dial Dial, brokers []string, partitions int) *Topic {
+	t.Helper()
+	transport := &kafkago.Transport{Dial: dial, MetadataTTL: 200 * time.Millisecond}
 	c := &Topic{
-		T: t, Brokers: brokers, Name: "ackafter-test-" + rand.Text(), Group: "ackafter-test-" + rand.Text(),
+		T: t, Dial: dial, Brokers: brokers, Name: "ackafter-test-" + rand.Text(), Group: "ackafter-test-" + rand.Text(),
 		API: &kafkago.Client{Addr: kafkago.TCP(brokers...), Transport: transport, Timeout: Limit},
 	}
 	t.Cleanup(transport.CloseIdleConnections)
@@ -248,13 +259,18 @@ func (c *Topic) CommittedAs(partition int) (offset int64, metadata string) {
 	return p.CommittedOffset, p.Metadata
 }
 
-// Config is quick to notice everything.
+// Defaults returns a configuration with the default timers, for tests in simulated time.
+func (c *Topic) Defaults() kafka.Config {
+	return kafka.Config{Brokers: c.Brokers, Group: c.Group, Topics: []string{c.Name}, Dial: c.Dial, Logger: slog.New(slog.DiscardHandler)}
+}
+
+// Config returns a configuration with short intervals, for tests in real time.
 func (c *Topic) Config() kafka.Config {
-	return kafka.Config{
-		Brokers: c.Brokers, Group: c.Group, Topics: []string{c.Name},
-		HeartbeatInterval: 50 * time.Millisecond, SessionTimeout: 6 * time.Second,
-		CommitInterval: 20 * time.Millisecond, WatchInterval: 200 * time.Millisecond,
-		Backoff: consumer.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond},
-		Logger:  slog.New(slog.DiscardHandler),
-	}
+	config := c.Defaults()
+	config.HeartbeatInterval = 50 * time.Millisecond
+	config.SessionTimeout = 6 * time.Second
+	config.CommitInterval = 20 * time.Millisecond
+	config.WatchInterval = 200 * time.Millisecond
+	config.Backoff = consumer.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	return config
 }

@@ -17,6 +17,8 @@ import (
 
 // Cutter opens connections that it can cut.
 type Cutter struct {
+	Via Dial // nil for the real network
+
 	mu    sync.Mutex
 	conns []net.Conn
 	dead  bool
@@ -24,7 +26,11 @@ type Cutter struct {
 
 // Dial is for kafka.Config.
 func (c *Cutter) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	dial := c.Via
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	conn, err := dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}

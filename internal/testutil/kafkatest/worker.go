@@ -7,6 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Delivery is a message with the stream that delivered it.
@@ -81,7 +82,7 @@ func (w *Worker) Next() Delivery {
 	case err := <-w.done:
 		w.done <- err
 		w.T.Fatalf("Run has returned: %v", err)
-	case <-time.After(Limit):
+	case <-time.After(poll.Timeout):
 		w.T.Fatalf("no message; health: %v", w.health.Health())
 	}
 	panic("unreachable")
@@ -143,23 +144,14 @@ func (w *Worker) end(rest func(Delivery)) error {
 			return err
 		case d := <-w.got:
 			rest(d)
-		case <-time.After(Limit):
+		case <-time.After(poll.Timeout):
 			w.T.Fatal("Run does not return")
 		}
 	}
 }
 
-// Eventually waits until ok returns true.
+// Eventually is [poll.Until].
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	timeout := time.After(Limit)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			t.Fatalf("never: %s", what)
-		}
-	}
+	poll.Until(t, what, ok)
 }

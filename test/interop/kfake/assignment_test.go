@@ -92,30 +92,31 @@ func TestNewPartitionUnknownToABroker(t *testing.T) {
 
 // A new topic is read even if the leader assigned from brokers that did not know it yet.
 func TestNewTopicUnknownToABroker(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a")
-	var looked, divided atomic.Bool
-	c.ControlKey(int16(kmsg.SyncGroup), func(kmsg.Request) (kmsg.Response, error, bool) {
-		divided.Store(true)
-		return nil, nil, false
-	})
-	c.ControlKey(int16(kmsg.Metadata), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		version := request.GetVersion()
-		if version >= withIDs && !looked.Swap(true) {
-			c.SleepControl(func() { pause(t.Context(), 300*time.Millisecond) })
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		topic.Send(0, "a")
+		var looked, divided atomic.Bool
+		c.ControlKey(int16(kmsg.SyncGroup), func(kmsg.Request) (kmsg.Response, error, bool) {
+			divided.Store(true)
 			return nil, nil, false
-		}
-		if divided.Load() || version < withIDs {
-			return nil, nil, false
-		}
-		unknown := kmsg.NewMetadataResponseTopic()
-		unknown.Topic, unknown.ErrorCode = &topic.Name, kerr.UnknownTopicOrPartition.Code
-		res := request.ResponseKind().(*kmsg.MetadataResponse)
-		res.Topics = append(res.Topics, unknown)
-		return res, nil, true
+		})
+		c.ControlKey(int16(kmsg.Metadata), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			version := request.GetVersion()
+			if version >= withIDs && !looked.Swap(true) {
+				c.SleepControl(func() { pause(t.Context(), 300*time.Millisecond) })
+				return nil, nil, false
+			}
+			if divided.Load() || version < withIDs {
+				return nil, nil, false
+			}
+			unknown := kmsg.NewMetadataResponseTopic()
+			unknown.Topic, unknown.ErrorCode = &topic.Name, kerr.UnknownTopicOrPartition.Code
+			res := request.ResponseKind().(*kmsg.MetadataResponse)
+			res.Topics = append(res.Topics, unknown)
+			return res, nil, true
+		})
+		kafkatest.Start(t, topic.Defaults()).Want("a")
 	})
-	kafkatest.Start(t, topic.Config()).Want("a")
 }

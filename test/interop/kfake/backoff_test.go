@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -60,55 +59,56 @@ func TestGroupIsFull(t *testing.T) {
 
 // A serve that returns immediately does not cause a tight rebalance loop.
 func TestEarlyServeReturnBacksOff(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	config := topic.Config()
-	config.Backoff.Min, config.Backoff.Max = 200*time.Millisecond, 200*time.Millisecond
-	source := newSource(t, config)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var began time.Time
-	served := 0
-	err := source.Run(ctx, func(context.Context, consumer.Stream) error {
-		if served++; served == 1 {
-			began = time.Now()
-		} else if served == 5 {
-			cancel()
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		config := topic.Defaults()
+		config.Backoff.Min, config.Backoff.Max = time.Minute, time.Minute
+		source := newSource(t, config)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var began time.Time
+		served := 0
+		err := source.Run(ctx, func(context.Context, consumer.Stream) error {
+			if served++; served == 1 {
+				began = time.Now()
+			} else if served == 5 {
+				cancel()
+			}
+			return nil
+		})
+		if took := time.Since(began); err != nil || took < 4*config.Backoff.Min/2 {
+			t.Errorf("5 streams came within %v (%v), with a Backoff.Min of %v", took, err, config.Backoff.Min)
 		}
-		return nil
 	})
-	if took := time.Since(began); err != nil || took < 4*config.Backoff.Min/2 {
-		t.Errorf("5 streams came within %v (%v), with a Backoff.Min of %v", took, err, config.Backoff.Min)
-	}
 }
 
 // The backoff resets after a stable membership. Each loss here causes one failed join.
 func TestBackoffResetsAfterStableMembership(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, kfake.GroupMinSessionTimeout(100*time.Millisecond))
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a")
-	var lost atomic.Bool
-	c.ControlKey(int16(kmsg.JoinGroup), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		if lost.Swap(false) {
-			resp := request.ResponseKind().(*kmsg.JoinGroupResponse)
-			resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
-			return resp, nil, true
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		topic.Send(0, "a")
+		var lost atomic.Bool
+		c.ControlKey(int16(kmsg.JoinGroup), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			if lost.Swap(false) {
+				resp := request.ResponseKind().(*kmsg.JoinGroupResponse)
+				resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
+				return resp, nil, true
+			}
+			return nil, nil, false
+		})
+		config := topic.Defaults()
+		config.Backoff.Max = time.Hour
+		w := kafkatest.Start(t, config)
+		for range 18 {
+			w.Next()                // the same one in each generation, since nobody acknowledges it
+			time.Sleep(time.Minute) // makes the membership count as stable
+			lost.Store(true)
+			if err := topic.Evict(t.Context()); err != nil {
+				t.Fatal(err)
+			}
 		}
-		return nil, nil, false
 	})
-	config := topic.Config()
-	config.Backoff.Min, config.Backoff.Max = time.Millisecond, time.Hour
-	config.SessionTimeout = 300 * time.Millisecond // until then, the group waits for the member that was lost
-	w := kafkatest.Start(t, config)
-	for range 18 {
-		w.Next()                          // the same one in each generation, since nobody acknowledges it
-		time.Sleep(15 * time.Millisecond) // makes the membership count as stable
-		lost.Store(true)
-		if err := topic.Evict(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
 }

@@ -5,79 +5,62 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/stretchr/testify/assert"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
-
-// lasting returns the test's duration, which ACKAFTER_CHURN overrides, as in ACKAFTER_CHURN=1m.
-func lasting(t *testing.T, variable string, short time.Duration) time.Duration {
-	text := os.Getenv(variable)
-	if text == "" {
-		return short
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
-}
 
 // Members join, leave and are killed while leaders move, and messages keep
 // coming. Every message is handled, and no committed offset ever falls.
 func TestChurn(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, kfake.NumBrokers(3), kfake.GroupMinSessionTimeout(100*time.Millisecond))
-	topic := kafkatest.New(t, c.ListenAddrs(), partitions)
-	churn := &churn{t: t, topic: topic, handled: map[string]int{}, committed: map[[2]any]int64{}}
-	c.ControlKey(int16(kmsg.OffsetCommit), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		churn.sent(request.(*kmsg.OffsetCommitRequest))
-		return nil, nil, false
-	})
-	duration := lasting(t, "ACKAFTER_CHURN", testmain.Size(2*time.Second, 5*time.Second))
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var all sync.WaitGroup
-	for i := range 3 {
-		all.Go(func() { churn.members(ctx, time.Second<<i) })
-	}
-	all.Go(func() {
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(partitions)
+		churn := &churn{t: t, topic: topic, handled: map[string]int{}, committed: map[[2]any]int64{}}
+		c.ControlKey(int16(kmsg.OffsetCommit), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			churn.sent(request.(*kmsg.OffsetCommitRequest))
+			return nil, nil, false
+		})
+		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		pause(ctx, duration)
-		churn.untilWorked(ctx)
-	})
-	all.Go(func() {
-		for ctx.Err() == nil {
-			if err := c.MoveTopicPartition(topic.Name, rand.Int32N(partitions), rand.Int32N(3)); err != nil {
-				t.Error(err)
-			}
-			pause(ctx, 100*time.Millisecond)
+		var all sync.WaitGroup
+		for i := range 3 {
+			all.Go(func() { churn.members(ctx, 30*time.Second<<i) })
 		}
-	})
-	all.Go(func() { churn.sample(ctx) })
-	published := churn.publish(ctx)
-	all.Wait()
-	if !churn.worked() {
-		t.Error("the members have handled too little: this tests nothing")
-	}
-	handled := churn.handledOnce()
+		all.Go(func() {
+			for ctx.Err() == nil {
+				if err := c.MoveTopicPartition(topic.Name, rand.Int32N(partitions), rand.Int32N(3)); err != nil {
+					t.Error(err)
+				}
+				pause(ctx, 5*time.Second)
+			}
+		})
+		all.Go(func() { churn.sample(ctx) })
+		all.Go(func() {
+			defer cancel()
+			assert.True(t, poll.Within(2*time.Hour, churn.isEnough), "messages are handled and redelivered during the churn")
+		})
+		published := churn.publish(ctx)
+		all.Wait()
+		handled := len(churn.handled)
 
-	// The last member gets what is left.
-	churn.finish(published)
-	churn.mu.Lock()
-	defer churn.mu.Unlock()
-	t.Logf("%d messages, %d of them handled during the churn, %d more than once, %d members, %d commits",
-		published, handled, churn.repeated(published), churn.count, churn.commits)
+		// The last member gets what is left.
+		churn.finish(published)
+		churn.mu.Lock()
+		defer churn.mu.Unlock()
+		t.Logf("%d messages, %d of them handled during the churn, %d more than once, %d members, %d commits",
+			published, handled, churn.repeated(published), churn.count, churn.commits)
+	})
 }
 
 const partitions = 6
@@ -94,24 +77,11 @@ type churn struct {
 	committed map[[2]any]int64 // by generation and partition
 }
 
-// untilWorked waits for worked, with a timeout.
-func (c *churn) untilWorked(ctx context.Context) {
-	for end := time.Now().Add(kafkatest.Limit); !c.worked() && time.Now().Before(end) && ctx.Err() == nil; {
-		pause(ctx, 10*time.Millisecond)
-	}
-}
-
-// worked reports whether enough messages were handled, including redeliveries.
-func (c *churn) worked() bool {
+// isEnough reports whether the churn has had enough members, messages and redeliveries.
+func (c *churn) isEnough() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.handled) >= 2000 && c.repeats > 0
-}
-
-func (c *churn) handledOnce() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.handled)
+	return c.count >= testmain.Size(50, 200) && len(c.handled) >= 2000 && c.repeats > 0
 }
 
 // handle simulates the database commit.
@@ -141,13 +111,11 @@ func (c *churn) sent(request *kmsg.OffsetCommitRequest) {
 }
 
 func (c *churn) config(wire *kafkatest.Cutter) kafka.Config {
-	config := c.topic.Config()
+	config := c.topic.Defaults()
 	config.Dial = wire.Dial
-	// Short timeouts leave time between rebalances. The session must outlast a join, because
-	// kfake, unlike Kafka, expires a waiting member and never responds to it.
-	config.SessionTimeout, config.RebalanceTimeout = 600*time.Millisecond, 200*time.Millisecond
-	config.HeartbeatInterval = 20 * time.Millisecond
-	config.RequestTimeout, config.CloseTimeout = 2*time.Second, 100*time.Millisecond
+	// The session must outlast a join, because kfake, unlike Kafka, expires a waiting member and
+	// never responds to it.
+	config.RebalanceTimeout = 15 * time.Second
 	config.MaxUncommitted = 50
 	return config
 }
@@ -158,7 +126,7 @@ func (c *churn) members(ctx context.Context, limit time.Duration) {
 		c.mu.Lock()
 		c.count++
 		c.mu.Unlock()
-		wire := &kafkatest.Cutter{}
+		wire := &kafkatest.Cutter{Via: c.topic.Dial}
 		source, err := kafka.New(c.config(wire))
 		if err != nil {
 			c.t.Error(err)
@@ -185,7 +153,7 @@ func (c *churn) serve(ctx context.Context, s consumer.Stream) error {
 		rand.Shuffle(len(ms), func(i, j int) { ms[i], ms[j] = ms[j], ms[i] })
 		for _, m := range ms {
 			if rand.IntN(20) == 0 {
-				pause(ctx, 20*time.Millisecond)
+				pause(ctx, 500*time.Millisecond)
 			}
 			c.handle(m)
 			if err := s.Ack(ctx, m); err != nil {
@@ -201,7 +169,7 @@ func (c *churn) publish(ctx context.Context) (published int) {
 			c.t.Error(err)
 		}
 		published += 30
-		pause(ctx, 5*time.Millisecond)
+		pause(ctx, time.Second)
 	}
 	return published
 }
@@ -225,18 +193,13 @@ func (c *churn) sample(ctx context.Context) {
 			}
 			last[p] = at
 		}
-		pause(ctx, 5*time.Millisecond)
+		pause(ctx, time.Second)
 	}
 }
 
 // finish lets a last member handle what is left.
 func (c *churn) finish(published int) {
-	config := c.config(&kafkatest.Cutter{})
-	// With the short timeouts of the churn, a busy machine ends each generation before it has fetched.
-	config.SessionTimeout = 10 * time.Second
-	config.RebalanceTimeout = 5 * time.Second
-	config.RequestTimeout = 10 * time.Second
-	source, err := kafka.New(config)
+	source, err := kafka.New(c.config(&kafkatest.Cutter{Via: c.topic.Dial}))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -248,9 +211,8 @@ func (c *churn) finish(published int) {
 			c.t.Logf("health: %v, partitions: %+v", source.Health(), source.Partitions())
 		}
 	}()
-	for before := c.left(source); before > 0; before = c.left(source) {
-		kafkatest.Eventually(c.t, "the last member makes progress", func() bool { return c.left(source) < before })
-	}
+	// The sessions of killed members expire one after another.
+	assert.True(c.t, poll.Within(10*time.Minute, func() bool { return c.left(source) == 0 }), "the last member settles everything")
 	stop()
 	if err := <-done; err != nil {
 		c.t.Errorf("Run: %v", err)

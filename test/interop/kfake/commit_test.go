@@ -13,40 +13,39 @@ import (
 
 // If a timed-out commit is applied after a later one, the later one is repeated.
 func TestCommitOvertaken(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Commit(0, 0)
-	arrive := make(chan struct{})
-	var held, again atomic.Int32
-	var came atomic.Bool
-	c.ControlKey(int16(kmsg.OffsetCommit), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		switch at := request.(*kmsg.OffsetCommitRequest).Topics[0].Partitions[0].Offset; {
-		case at == 1 && held.Add(1) == 1:
-			c.SleepControl(func() { <-arrive })
-			came.Store(true)
-		case at == 2 && came.Load():
-			again.Add(1)
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		topic.Commit(0, 0)
+		arrive := make(chan struct{})
+		var held, again atomic.Int32
+		var came atomic.Bool
+		c.ControlKey(int16(kmsg.OffsetCommit), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			switch at := request.(*kmsg.OffsetCommitRequest).Topics[0].Partitions[0].Offset; {
+			case at == 1 && held.Add(1) == 1:
+				c.SleepControl(func() { <-arrive })
+				came.Store(true)
+			case at == 2 && came.Load():
+				again.Add(1)
+			}
+			return nil, nil, false
+		})
+		topic.Send(0, "a", "b")
+		w := kafkatest.Start(t, topic.Defaults())
+		both := w.Take(2)
+		both[0].Ack()
+		kafkatest.Eventually(t, "the commit is on its way", func() bool { return held.Load() > 0 })
+		both[1].Ack()
+		kafkatest.Eventually(t, "the later one is there", func() bool { return topic.Committed(0) == 2 })
+		close(arrive)
+		kafkatest.Eventually(t, "the later one comes again", func() bool { return came.Load() && again.Load() > 0 })
+		kafkatest.Eventually(t, "and stays", func() bool { return topic.Committed(0) == 2 })
+		w.Stop()
+		if at := topic.Committed(0); at != 2 {
+			t.Errorf("committed is %d at the end", at)
 		}
-		return nil, nil, false
 	})
-	config := topic.Config()
-	config.RequestTimeout = 3 * time.Second // and for as long again commits are repeated
-	topic.Send(0, "a", "b")
-	w := kafkatest.Start(t, config)
-	both := w.Take(2)
-	both[0].Ack()
-	kafkatest.Eventually(t, "the commit is on its way", func() bool { return held.Load() > 0 })
-	both[1].Ack()
-	kafkatest.Eventually(t, "the later one is there", func() bool { return topic.Committed(0) == 2 })
-	close(arrive)
-	kafkatest.Eventually(t, "the later one comes again", func() bool { return came.Load() && again.Load() > 0 })
-	kafkatest.Eventually(t, "and stays", func() bool { return topic.Committed(0) == 2 })
-	w.Stop()
-	if at := topic.Committed(0); at != 2 {
-		t.Errorf("committed is %d at the end", at)
-	}
 }
 
 // The final commit is retried when its connection breaks, whether that was reused or is new.

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	kafkago "github.com/segmentio/kafka-go"
 	"github.com/segmentio/kafka-go/sasl/plain"
@@ -45,7 +44,7 @@ func newBrokerOutage(t testing.TB) *brokerOutage {
 
 func (o *brokerOutage) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if address == o.address {
-		return o.Dial(ctx, network, address)
+		return o.Cutter.Dial(ctx, network, address)
 	}
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
@@ -152,26 +151,24 @@ func (c *expiringConn) Write(b []byte) (int, error) {
 }
 
 func TestHeartbeatsAreRetriedWithinTheSession(t *testing.T) {
-	t.Parallel()
-	topic := kafkatest.New(t, newCluster(t, kfake.GroupMinSessionTimeout(time.Second)).ListenAddrs(), 1)
-	topic.Send(0, "a")
-	config, network := topic.Config(), &kafkatest.Cutter{}
-	config.Dial, config.SessionTimeout = network.Dial, kafkatest.Limit
-	log := logOf(&config)
-	w := kafkatest.Start(t, config)
-	held := w.Next()
+	simulate(t, func(t *testing.T) {
+		topic := newVirtualCluster(t, 3).newTopic(1)
+		topic.Send(0, "a")
+		config, network := topic.Defaults(), &kafkatest.Cutter{Via: topic.Dial}
+		config.Dial = network.Dial
+		log := logOf(&config)
+		w := kafkatest.Start(t, config)
+		held := w.Next()
 
-	network.Kill()
-	log.await(t, "cannot send heartbeats")
-	network.Revive()
-	log.await(t, "can send heartbeats again")
-	require.False(t, syncutil.Closed(held.Ended))
+		network.Kill()
+		log.await(t, "cannot send heartbeats")
+		network.Revive()
+		log.await(t, "can send heartbeats again")
+		require.False(t, syncutil.Closed(held.Ended))
 
-	w.Stop()
-	config.SessionTimeout = 2 * time.Second
-	held = kafkatest.Start(t, config).Next()
-	network.Kill()
-	kafkatest.Eventually(t, "the partition is given up when the session expires", func() bool { return syncutil.Closed(held.Ended) })
+		network.Kill()
+		kafkatest.Eventually(t, "the partition is given up when the session expires", func() bool { return syncutil.Closed(held.Ended) })
+	})
 }
 
 func TestUnreachableBrokerDoesNotHideWrongPassword(t *testing.T) {

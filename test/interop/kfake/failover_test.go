@@ -121,37 +121,38 @@ func TestReplicaFails(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, kfake.NumBrokers(2))
-			topic := kafkatest.New(t, c.ListenAddrs(), 1)
-			if err := c.MoveTopicPartition(topic.Name, 0, leader); err != nil {
-				t.Fatal(err)
-			}
-			c.SetFollowers(topic.Name, 0, []int32{replica})
-			var asked atomic.Int32
-			c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
-				c.KeepControl()
-				fetch := request.(*kmsg.FetchRequest)
-				switch {
-				case c.CurrentNode() == replica:
-					asked.Add(1)
-					res, err := fail(fetch)
-					return res, err, true
-				case fetch.Rack == rack:
-					return sentTo(replica, fetch), nil, true
+			simulate(t, func(t *testing.T) {
+				c := newVirtualCluster(t, 2)
+				topic := c.newTopic(1)
+				if err := c.MoveTopicPartition(topic.Name, 0, leader); err != nil {
+					t.Fatal(err)
 				}
-				return nil, nil, false
+				c.SetFollowers(topic.Name, 0, []int32{replica})
+				var asked atomic.Int32
+				c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+					c.KeepControl()
+					fetch := request.(*kmsg.FetchRequest)
+					switch {
+					case c.CurrentNode() == replica:
+						asked.Add(1)
+						res, err := fail(fetch)
+						return res, err, true
+					case fetch.Rack == rack:
+						return sentTo(replica, fetch), nil, true
+					}
+					return nil, nil, false
+				})
+				config := topic.Defaults()
+				config.Rack = rack
+				w := kafkatest.Start(t, config)
+				for i := range 5 {
+					topic.Send(0, fmt.Sprint(i))
+					w.Want(fmt.Sprint(i))
+				}
+				if n := asked.Load(); n != 1 && (name != "connection" || n != 2) { // a reused connection is retried once
+					t.Errorf("the replica was asked %d times", n)
+				}
 			})
-			config := topic.Config()
-			config.Rack = rack
-			w := kafkatest.Start(t, config)
-			for i := range 5 {
-				topic.Send(0, fmt.Sprint(i))
-				w.Want(fmt.Sprint(i))
-			}
-			if n := asked.Load(); n != 1 && (name != "connection" || n != 2) { // a reused connection is retried once
-				t.Errorf("the replica was asked %d times", n)
-			}
 		})
 	}
 }

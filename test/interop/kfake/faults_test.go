@@ -171,31 +171,32 @@ func newFence(c *kfake.Cluster) *fence {
 
 // Run survives an unavailable coordinator, and Health reports it.
 func TestCoordinatorGone(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a")
-	w := kafkatest.Start(t, topic.Config())
-	w.Want("a")
-	kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
-	var away atomic.Bool
-	away.Store(true)
-	for _, key := range []kmsg.Key{kmsg.Heartbeat, kmsg.FindCoordinator} {
-		c.ControlKey(int16(key), func(request kmsg.Request) (kmsg.Response, error, bool) {
-			c.KeepControl()
-			if !away.Load() {
-				return nil, nil, false
-			}
-			return nil, errors.New("away"), true
-		})
-	}
-	kafkatest.Eventually(t, "unhealthy", func() bool { return w.Source.Health() != nil })
-	kafkatest.Eventually(t, "an outage", func() bool { return errors.Is(w.Source.Health(), consumer.ErrOutage) })
-	topic.Send(0, "b")
-	pause(t.Context(), lasting(t, "ACKAFTER_AWAY", time.Second))
-	away.Store(false)
-	w.Want("b")
-	kafkatest.Eventually(t, "healthy again", func() bool { return w.Source.Health() == nil })
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		topic.Send(0, "a")
+		w := kafkatest.Start(t, topic.Defaults())
+		w.Want("a")
+		kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
+		var away atomic.Bool
+		away.Store(true)
+		for _, key := range []kmsg.Key{kmsg.Heartbeat, kmsg.FindCoordinator} {
+			c.ControlKey(int16(key), func(request kmsg.Request) (kmsg.Response, error, bool) {
+				c.KeepControl()
+				if !away.Load() {
+					return nil, nil, false
+				}
+				return nil, errors.New("away"), true
+			})
+		}
+		kafkatest.Eventually(t, "unhealthy", func() bool { return w.Source.Health() != nil })
+		kafkatest.Eventually(t, "an outage", func() bool { return errors.Is(w.Source.Health(), consumer.ErrOutage) })
+		topic.Send(0, "b")
+		time.Sleep(5 * time.Minute) // longer than the session and every timeout
+		away.Store(false)
+		w.Want("b")
+		kafkatest.Eventually(t, "healthy again", func() bool { return w.Source.Health() == nil })
+	})
 }
 
 // The leader of a partition moves to another broker.

@@ -3,12 +3,13 @@ package kfake
 import (
 	"context"
 	"encoding/binary"
+	"io"
 	"net"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/segmentio/kafka-go/sasl/plain"
+	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,36 +19,39 @@ import (
 // The first broker has frozen: it accepts connections, and never answers. The
 // member joins through another one.
 func TestFirstBrokerFrozen(t *testing.T) {
-	t.Parallel()
-	frozen, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = frozen.Close() }()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a")
-	config := topic.Config()
-	config.Brokers = append([]string{frozen.Addr().String()}, config.Brokers...)
-	config.DialTimeout, config.RequestTimeout = 200*time.Millisecond, 200*time.Millisecond
-	kafkatest.Start(t, config).Want("a")
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		frozen, err := c.network.Listen("tcp", "127.0.0.1:9000")
+		require.NoError(t, err)
+		defer frozen.Close()
+		go func() {
+			for conn, err := frozen.Accept(); err == nil; conn, err = frozen.Accept() {
+				go func() { _, _ = io.Copy(io.Discard, conn) }()
+			}
+		}()
+		topic := c.newTopic(1)
+		topic.Send(0, "a")
+		config := topic.Defaults()
+		config.Brokers = append([]string{frozen.Addr().String()}, config.Brokers...)
+		kafkatest.Start(t, config).Want("a")
+	})
 }
 
 // The member retries when a broker hangs during SASL authentication.
 func TestFrozenInSASL(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "u", "u"), kfake.SeedTopics(1, "t"))
-	topic := &kafkatest.Topic{T: t, Brokers: c.ListenAddrs(), Name: "t", Group: "g"}
-	config := topic.Config()
-	config.SASL = plain.Mechanism{Username: "u", Password: "u"}
-	config.DialTimeout, config.RequestTimeout = 200*time.Millisecond, 200*time.Millisecond
-	var handshakes atomic.Int32
-	config.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
-		return &freezing{Conn: conn, handshakes: &handshakes}, err
-	}
-	w := kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "a member", func() bool { return w.Source.Health() == nil })
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3, kfake.EnableSASL(), kfake.Superuser("PLAIN", "u", "u"), kfake.SeedTopics(1, "t"))
+		topic := c.seeded("t")
+		config := topic.Defaults()
+		config.SASL = plain.Mechanism{Username: "u", Password: "u"}
+		var handshakes atomic.Int32
+		config.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := topic.Dial(ctx, network, address)
+			return &freezing{Conn: conn, handshakes: &handshakes}, err
+		}
+		w := kafkatest.Start(t, config)
+		kafkatest.Eventually(t, "a member", func() bool { return w.Source.Health() == nil })
+	})
 }
 
 // freezing is a connection that loses everything from one of the first SASL

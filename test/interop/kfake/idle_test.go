@@ -21,13 +21,15 @@ import (
 const idlePartitions = 300
 
 func TestIdleCost(t *testing.T) {
-	t.Parallel()
-	compareIdleCost(t, newCluster(t, kfake.NumBrokers(3), kfake.SeedTopics(idlePartitions, "idle")).ListenAddrs(), "idle")
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3, kfake.SeedTopics(idlePartitions, "idle"))
+		compareIdleCost(t, c.network.DialContext, c.ListenAddrs(), "idle")
+	})
 }
 
 // compareIdleCost runs a source with default settings beside franz-go with the same fetch wait.
-func compareIdleCost(t *testing.T, brokers []string, topic string) {
-	var ours, theirs meter
+func compareIdleCost(t *testing.T, dial kafkatest.Dial, brokers []string, topic string) {
+	ours, theirs := &meter{via: dial}, &meter{via: dial}
 	peer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumerGroup("theirs"), kgo.ConsumeTopics(topic),
 		kgo.Dialer(theirs.dial), kgo.FetchMaxWait(500*time.Millisecond))
 	require.NoError(t, err)
@@ -39,10 +41,10 @@ func compareIdleCost(t *testing.T, brokers []string, topic string) {
 		_, generation := peer.GroupMetadata()
 		return generation > 0 && len(ps) == idlePartitions && !slices.ContainsFunc(ps, func(p kafka.PartitionHealth) bool { return p.HighWatermark < 0 })
 	})
-	for _, requests := range []int64{15, 30} { // the first round lets both settle
+	for range 2 { // the first round lets both settle
 		ours.requests.Store(0)
 		theirs.requests.Store(0)
-		kafkatest.Eventually(t, "franz-go sends requests", func() bool { return theirs.requests.Load() >= requests })
+		time.Sleep(15 * time.Second)
 	}
 	t.Logf("%d connections and %d requests; franz-go: %d and %d", ours.open.Load(), ours.requests.Load(), theirs.open.Load(), theirs.requests.Load())
 	require.LessOrEqual(t, ours.open.Load(), int64(15))
@@ -50,10 +52,13 @@ func compareIdleCost(t *testing.T, brokers []string, topic string) {
 }
 
 // meter counts open connections and their requests.
-type meter struct{ open, requests atomic.Int64 }
+type meter struct {
+	via            kafkatest.Dial
+	open, requests atomic.Int64
+}
 
 func (m *meter) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	conn, err := m.via(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}

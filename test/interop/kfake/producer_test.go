@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // requirePublishes publishes two batches and reads them back.
@@ -73,17 +74,18 @@ func TestProducerWithRejectedProducerID(t *testing.T) {
 
 // One request refreshes all topics in use, long before the leaders would expire.
 func TestProducerRefreshesTopicsTogether(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "a", "b", "unused"))
-	var together atomic.Bool
-	c.ControlKey(int16(kmsg.Metadata), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		together.Store(len(request.(*kmsg.MetadataRequest).Topics) == 2)
-		return nil, nil, false
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 1, kfake.SeedTopics(1, "a", "b", "unused"))
+		var together atomic.Bool
+		c.ControlKey(int16(kmsg.Metadata), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			together.Store(len(request.(*kmsg.MetadataRequest).Topics) == 2)
+			return nil, nil, false
+		})
+		p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: c.ListenAddrs(), Dial: c.network.DialContext})
+		require.NoError(t, err)
+		defer p.Close()
+		require.True(t, poll.Within(20*time.Second, func() bool {
+			return p.Publish(t.Context(), []*consumer.Message{{Topic: "a"}, {Topic: "b"}}) == nil && together.Load()
+		}))
 	})
-	p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: c.ListenAddrs()})
-	require.NoError(t, err)
-	defer p.Close()
-	require.Eventually(t, func() bool {
-		return p.Publish(t.Context(), []*consumer.Message{{Topic: "a"}, {Topic: "b"}}) == nil && together.Load()
-	}, 20*time.Second, 100*time.Millisecond)
 }

@@ -27,44 +27,46 @@ func TestNewLeaderEndsBackoff(t *testing.T) {
 }
 
 func TestNewCoordinatorEndsBackoff(t *testing.T) {
-	t.Parallel()
-	topic := kafkatest.New(t, newCluster(t).ListenAddrs(), 1)
-	topic.Send(0, "a")
-	config, network := topic.Config(), &kafkatest.Cutter{}
-	config.Dial, config.Backoff = network.Dial, consumer.Backoff{Min: time.Hour}
-	log := logOf(&config)
-	network.Kill()
-	w := kafkatest.Start(t, config)
-	log.await(t, "not a member")
-	network.Revive()
-	w.Want("a")
+	simulate(t, func(t *testing.T) {
+		topic := newVirtualCluster(t, 3).newTopic(1)
+		topic.Send(0, "a")
+		config, network := topic.Defaults(), &kafkatest.Cutter{Via: topic.Dial}
+		config.Dial, config.Backoff = network.Dial, consumer.Backoff{Min: time.Hour}
+		log := logOf(&config)
+		network.Kill()
+		w := kafkatest.Start(t, config)
+		log.await(t, "not a member")
+		network.Revive()
+		w.Want("a")
+	})
 }
 
 // A leader that is cut off from its cluster keeps responding, with neither records nor an error.
 func TestIdlePartitionLeavesFormerLeader(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, kfake.NumBrokers(2))
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	require.NoError(t, c.MoveTopicPartition(topic.Name, 0, 0))
-	var polls atomic.Int32
-	c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		if c.CurrentNode() != 0 {
-			return nil, nil, false
-		}
-		polls.Add(1)
-		c.SleepControl(func() { time.Sleep(20 * time.Millisecond) }) // the long poll
-		asked, resp := request.(*kmsg.FetchRequest).Topics[0], request.ResponseKind().(*kmsg.FetchResponse)
-		resp.Topics = []kmsg.FetchResponseTopic{{
-			Topic: asked.Topic, TopicID: asked.TopicID, Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()},
-		}}
-		return resp, nil, true
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 2)
+		topic := c.newTopic(1)
+		require.NoError(t, c.MoveTopicPartition(topic.Name, 0, 0))
+		var polls atomic.Int32
+		c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			if c.CurrentNode() != 0 {
+				return nil, nil, false
+			}
+			polls.Add(1)
+			c.SleepControl(func() { time.Sleep(500 * time.Millisecond) }) // the long poll
+			asked, resp := request.(*kmsg.FetchRequest).Topics[0], request.ResponseKind().(*kmsg.FetchResponse)
+			resp.Topics = []kmsg.FetchResponseTopic{{
+				Topic: asked.Topic, TopicID: asked.TopicID, Partitions: []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()},
+			}}
+			return resp, nil, true
+		})
+		topic.Send(0, "a")
+		w := kafkatest.Start(t, topic.Defaults())
+		kafkatest.Eventually(t, "the partition is idle", func() bool { return polls.Load() > 2 })
+		require.NoError(t, c.MoveTopicPartition(topic.Name, 0, 1))
+		w.Want("a")
 	})
-	topic.Send(0, "a")
-	w := kafkatest.Start(t, topic.Config())
-	kafkatest.Eventually(t, "the partition is idle", func() bool { return polls.Load() > 2 })
-	require.NoError(t, c.MoveTopicPartition(topic.Name, 0, 1))
-	w.Want("a")
 }
 
 // A broker that is cut off from its cluster also keeps serving old metadata.

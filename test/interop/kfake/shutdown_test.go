@@ -10,12 +10,19 @@ import (
 	"time"
 
 	"github.com/segmentio/kafka-go/sasl/plain"
+	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+)
+
+// The defaults of kafka.Config.
+const (
+	closeTimeout   = 5 * time.Second
+	requestTimeout = 10 * time.Second
 )
 
 // A missing group permission is a configuration error and fails Run.
@@ -37,57 +44,51 @@ func TestForbiddenGroupEndsRun(t *testing.T) {
 
 // An unanswered LeaveGroup delays Run by part of CloseTimeout, not by RequestTimeout.
 func TestLeaveGroupUnanswered(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a")
-	answer := make(chan struct{})
-	c.ControlKey(int16(kmsg.LeaveGroup), func(kmsg.Request) (kmsg.Response, error, bool) {
-		c.SleepControl(func() { <-answer })
-		return nil, nil, false
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		topic.Send(0, "a")
+		answer := make(chan struct{})
+		defer close(answer)
+		c.ControlKey(int16(kmsg.LeaveGroup), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.SleepControl(func() { <-answer })
+			return nil, nil, false
+		})
+		w := kafkatest.Start(t, topic.Defaults())
+		w.Want("a")
+		began := time.Now()
+		w.Stop()
+		require.GreaterOrEqual(t, time.Since(began), closeTimeout/2)
+		require.LessOrEqual(t, time.Since(began), closeTimeout)
 	})
-	config := topic.Config()
-	config.CloseTimeout, config.RequestTimeout = 800*time.Millisecond, kafkatest.Limit
-	w := kafkatest.Start(t, config)
-	w.Want("a")
-	began := time.Now()
-	w.Stop()
-	if took := time.Since(began); took < config.CloseTimeout/2 || took > config.RequestTimeout/3 {
-		t.Errorf("it took %v to stop, with a CloseTimeout of %v", took, config.CloseTimeout)
-	}
-	close(answer)
 }
 
 // Run returns within CloseTimeout even if no connection for LeaveGroup can be opened.
 func TestLeaveGroupDialHangs(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a")
-	var hangs, hung atomic.Bool
-	network := &kafkatest.Cutter{}
-	config := topic.Config()
-	config.CloseTimeout = 200 * time.Millisecond
-	config.DialTimeout = kafkatest.Limit
-	config.RequestTimeout = kafkatest.Limit
-	config.Dial = func(ctx context.Context, protocol, address string) (net.Conn, error) {
-		if hangs.Load() {
-			hung.Store(true)
-			<-ctx.Done()
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		topic.Send(0, "a")
+		var hangs, hung atomic.Bool
+		network := &kafkatest.Cutter{Via: topic.Dial}
+		config := topic.Defaults()
+		config.Dial = func(ctx context.Context, protocol, address string) (net.Conn, error) {
+			if hangs.Load() {
+				hung.Store(true)
+				<-ctx.Done()
+			}
+			return network.Dial(ctx, protocol, address)
 		}
-		return network.Dial(ctx, protocol, address)
-	}
-	w := kafkatest.Start(t, config)
-	w.Want("a")
-	kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
-	hangs.Store(true)
-	network.Cut() // or LeaveGroup would use an idle connection
-	kafkatest.Eventually(t, "a dial hangs", hung.Load)
-	began := time.Now()
-	w.Stop()
-	if took := time.Since(began); took > kafkatest.Limit/3 {
-		t.Errorf("it took %v to stop, with a CloseTimeout of %v", took, config.CloseTimeout)
-	}
+		w := kafkatest.Start(t, config)
+		w.Want("a")
+		kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
+		hangs.Store(true)
+		network.Cut() // or LeaveGroup would use an idle connection
+		kafkatest.Eventually(t, "a dial hangs", hung.Load)
+		began := time.Now()
+		w.Stop()
+		require.LessOrEqual(t, time.Since(began), closeTimeout)
+	})
 }
 
 // Startup waits until members that use another client library have left the group.
@@ -121,29 +122,26 @@ func TestOtherClientInTheGroup(t *testing.T) {
 	})
 }
 
-// When the start commits of many partitions go unanswered, shutdown takes at most two
-// RequestTimeouts, not one per partition.
+// When the start commits of many partitions go unanswered, shutdown waits for the commit in flight,
+// one periodic commit and the final one, not for one per partition.
 func TestStartCommitsUnanswered(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	const partitions = 100
-	topic := kafkatest.New(t, c.ListenAddrs(), partitions)
-	answer := make(chan struct{})
-	defer close(answer)
-	var asked atomic.Int32
-	c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		asked.Add(1)
-		c.SleepControl(func() { <-answer })
-		return nil, nil, false
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		const partitions = 100
+		topic := c.newTopic(partitions)
+		answer := make(chan struct{})
+		defer close(answer)
+		var asked atomic.Int32
+		c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			asked.Add(1)
+			c.SleepControl(func() { <-answer })
+			return nil, nil, false
+		})
+		w := kafkatest.Start(t, topic.Defaults())
+		kafkatest.Eventually(t, "a commit is under way", func() bool { return asked.Load() > 0 })
+		began := time.Now()
+		w.Stop()
+		require.LessOrEqual(t, time.Since(began), 3*requestTimeout)
 	})
-	config := topic.Config()
-	config.RequestTimeout, config.CloseTimeout = 300*time.Millisecond, 300*time.Millisecond
-	w := kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "a commit is under way", func() bool { return asked.Load() > 0 })
-	began := time.Now()
-	w.Stop()
-	if took, limit := time.Since(began), partitions/2*config.RequestTimeout; took > limit {
-		t.Errorf("it took %v to stop, with a RequestTimeout of %v", took, config.RequestTimeout)
-	}
 }

@@ -1,14 +1,12 @@
 package kfake
 
 import (
-	"context"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -24,46 +22,47 @@ func TestSourceLeavesAReplicaThatIsCutOff(t *testing.T) {
 	const leader, replica, rack = 0, 1, "here"
 	for name, start := range map[string]func(*testing.T, *kafkatest.Topic) *kafkatest.Worker{
 		"kafka": func(t *testing.T, topic *kafkatest.Topic) *kafkatest.Worker {
-			config := topic.Config()
+			config := topic.Defaults()
 			config.Rack = rack
 			return kafkatest.Start(t, config)
 		},
 		"franz": func(t *testing.T, topic *kafkatest.Topic) *kafkatest.Worker {
 			source, err := franz.New(franz.Config{Options: []kgo.Opt{
 				kgo.SeedBrokers(topic.Brokers...), kgo.ConsumerGroup(topic.Group), kgo.ConsumeTopics(topic.Name),
-				kgo.Rack(rack), kgo.DisableFetchSessions(),
+				kgo.Dialer(topic.Dial), kgo.Rack(rack), kgo.DisableFetchSessions(),
 			}})
 			require.NoError(t, err)
 			return kafkatest.StartSource(t, source)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, kfake.NumBrokers(2))
-			topic := kafkatest.New(t, c.ListenAddrs(), 2)
-			require.NoError(t, c.MoveTopicPartition(topic.Name, 0, leader))
-			require.NoError(t, c.MoveTopicPartition(topic.Name, 1, replica)) // or franz-go would not know that broker
-			c.SetFollowers(topic.Name, 0, []int32{replica})
-			var replicaAsked atomic.Bool
-			c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
-				c.KeepControl()
-				fetch := request.(*kmsg.FetchRequest)
-				switch {
-				case c.CurrentNode() == replica:
-					if asksForFirstPartition(fetch) {
-						replicaAsked.Store(true)
+			simulate(t, func(t *testing.T) {
+				c := newVirtualCluster(t, 2)
+				topic := c.newTopic(2)
+				require.NoError(t, c.MoveTopicPartition(topic.Name, 0, leader))
+				require.NoError(t, c.MoveTopicPartition(topic.Name, 1, replica)) // or franz-go would not know that broker
+				c.SetFollowers(topic.Name, 0, []int32{replica})
+				var replicaAsked atomic.Bool
+				c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+					c.KeepControl()
+					fetch := request.(*kmsg.FetchRequest)
+					switch {
+					case c.CurrentNode() == replica:
+						if asksForFirstPartition(fetch) {
+							replicaAsked.Store(true)
+						}
+						c.SleepControl(func() { time.Sleep(500 * time.Millisecond) })
+						return sentTo(-1, fetch), nil, true
+					case !replicaAsked.Load():
+						return sentTo(replica, fetch), nil, true
 					}
-					c.SleepControl(func() { time.Sleep(100 * time.Millisecond) })
-					return sentTo(-1, fetch), nil, true
-				case !replicaAsked.Load():
-					return sentTo(replica, fetch), nil, true
-				}
-				return nil, nil, false
+					return nil, nil, false
+				})
+				w := start(t, topic)
+				kafkatest.Eventually(t, "the replica is asked", replicaAsked.Load)
+				topic.Send(0, "only on the leader")
+				w.Want("only on the leader")
 			})
-			w := start(t, topic)
-			kafkatest.Eventually(t, "the replica is asked", replicaAsked.Load)
-			topic.Send(0, "only on the leader")
-			w.Want("only on the leader")
 		})
 	}
 }
@@ -75,32 +74,31 @@ func asksForFirstPartition(fetch *kmsg.FetchRequest) bool {
 
 // A throttling broker does not read the connection, so a request would time out and be stored twice.
 func TestPublisherWaitsWhileItIsThrottled(t *testing.T) {
-	t.Parallel()
-	const throttle = 3 * time.Second
-	c := newCluster(t, kfake.NumBrokers(1))
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	requests := make(chan time.Time, 100)
-	c.ControlKey(int16(kmsg.Produce), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		requests <- time.Now()
-		sent := request.(*kmsg.ProduceRequest).Topics[0]
-		response := request.ResponseKind().(*kmsg.ProduceResponse)
-		response.ThrottleMillis = int32(throttle.Milliseconds())
-		response.Topics = []kmsg.ProduceResponseTopic{{
-			Topic: sent.Topic, TopicID: sent.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{kmsg.NewProduceResponseTopicPartition()},
-		}}
-		return response, nil, true
+	simulate(t, func(t *testing.T) {
+		const throttle = 3 * requestTimeout
+		c := newVirtualCluster(t, 1)
+		topic := c.newTopic(1)
+		requests := make(chan time.Time, 100)
+		c.ControlKey(int16(kmsg.Produce), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			requests <- time.Now()
+			sent := request.(*kmsg.ProduceRequest).Topics[0]
+			response := request.ResponseKind().(*kmsg.ProduceResponse)
+			response.ThrottleMillis = int32(throttle.Milliseconds())
+			response.Topics = []kmsg.ProduceResponseTopic{{
+				Topic: sent.Topic, TopicID: sent.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{kmsg.NewProduceResponseTopicPartition()},
+			}}
+			return response, nil, true
+		})
+		p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: topic.Brokers, Dial: topic.Dial})
+		require.NoError(t, err)
+		defer p.Close()
+		for range 2 {
+			require.Nil(t, p.Publish(t.Context(), []*consumer.Message{{Topic: topic.Name}}))
+		}
+		require.Len(t, requests, 2)
+		first := <-requests
+		second := <-requests
+		require.GreaterOrEqual(t, second.Sub(first), throttle)
 	})
-	p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: topic.Brokers, RequestTimeout: throttle - time.Second})
-	require.NoError(t, err)
-	defer p.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for range 2 {
-		require.Nil(t, p.Publish(ctx, []*consumer.Message{{Topic: topic.Name}}))
-	}
-	require.Len(t, requests, 2)
-	first := <-requests
-	second := <-requests
-	require.GreaterOrEqual(t, second.Sub(first), throttle)
 }

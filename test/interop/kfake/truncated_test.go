@@ -92,42 +92,43 @@ func TestTruncatedBelowTheCommit(t *testing.T) {
 
 // A stale leader briefly reports the offset as out of range. That must not reset the offset.
 func TestStaleLeaderDoesNotResetOffset(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a", "b", "c")
-	config := topic.Config()
-	config.OutOfRange = kafka.OutOfRangeFirst
-	w := kafkatest.Start(t, config)
-	w.Want("a", "b", "c")
-	const answers = 3        // few, because two seconds of such responses confirm the error
-	var deposed atomic.Int32 // responses from the stale leader
-	c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		if deposed.Add(1) > answers {
-			return nil, nil, false
-		}
-		res := sentTo(-1, request.(*kmsg.FetchRequest)).(*kmsg.FetchResponse)
-		res.Topics[0].Partitions[0].ErrorCode = kerr.OffsetOutOfRange.Code
-		return res, nil, true
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		topic.Send(0, "a", "b", "c")
+		config := topic.Defaults()
+		config.OutOfRange = kafka.OutOfRangeFirst
+		w := kafkatest.Start(t, config)
+		w.Want("a", "b", "c")
+		const answers = 3        // few, because two seconds of such responses confirm the error
+		var deposed atomic.Int32 // responses from the stale leader
+		c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			if deposed.Add(1) > answers {
+				return nil, nil, false
+			}
+			res := sentTo(-1, request.(*kmsg.FetchRequest)).(*kmsg.FetchResponse)
+			res.Topics[0].Partitions[0].ErrorCode = kerr.OffsetOutOfRange.Code
+			return res, nil, true
+		})
+		c.ControlKey(int16(kmsg.ListOffsets), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			asked := request.(*kmsg.ListOffsetsRequest).Topics[0]
+			if deposed.Load() > answers {
+				return nil, nil, false
+			}
+			p := kmsg.NewListOffsetsResponseTopicPartition()
+			if asked.Partitions[0].Timestamp == -1 {
+				p.Offset = 2
+			}
+			res := request.ResponseKind().(*kmsg.ListOffsetsResponse)
+			res.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: asked.Topic, Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}
+			return res, nil, true
+		})
+		kafkatest.Eventually(t, "the new leader answers", func() bool { return deposed.Load() > answers })
+		topic.Send(0, "d")
+		w.Want("d")
 	})
-	c.ControlKey(int16(kmsg.ListOffsets), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		asked := request.(*kmsg.ListOffsetsRequest).Topics[0]
-		if deposed.Load() > answers {
-			return nil, nil, false
-		}
-		p := kmsg.NewListOffsetsResponseTopicPartition()
-		if asked.Partitions[0].Timestamp == -1 {
-			p.Offset = 2
-		}
-		res := request.ResponseKind().(*kmsg.ListOffsetsResponse)
-		res.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: asked.Topic, Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}
-		return res, nil, true
-	})
-	kafkatest.Eventually(t, "the new leader answers", func() bool { return deposed.Load() > answers })
-	topic.Send(0, "d")
-	w.Want("d")
 }
 
 // The log is truncated while failing commits keep the window full. The new messages are delivered
@@ -166,32 +167,33 @@ func TestTruncatedWithAFullWindow(t *testing.T) {
 // The log is truncated while a commit is in flight. The lower offset must be committed after it, or
 // a restart would skip the messages in between.
 func TestTruncatedDuringACommit(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	topic.Send(0, "a", "b", "c")
-	topic.Commit(0, 0)
-	underWay, goOn := make(chan struct{}), make(chan struct{})
-	var once sync.Once
-	c.ControlKey(int16(kmsg.OffsetCommit), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		if request.(*kmsg.OffsetCommitRequest).Topics[0].Partitions[0].Offset == 3 {
-			once.Do(func() {
-				close(underWay)
-				c.SleepControl(func() { <-goOn })
-			})
+	simulate(t, func(t *testing.T) {
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		topic.Send(0, "a", "b", "c")
+		topic.Commit(0, 0)
+		underWay, goOn := make(chan struct{}), make(chan struct{})
+		var once sync.Once
+		c.ControlKey(int16(kmsg.OffsetCommit), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			if request.(*kmsg.OffsetCommitRequest).Topics[0].Partitions[0].Offset == 3 {
+				once.Do(func() {
+					close(underWay)
+					c.SleepControl(func() { <-goOn })
+				})
+			}
+			return nil, nil, false
+		})
+		config := topic.Defaults()
+		config.OutOfRange = kafka.OutOfRangeFirst
+		w := kafkatest.Start(t, config)
+		w.Want("a", "b", "c")
+		<-underWay
+		truncate(c.Cluster).Store(1)
+		time.AfterFunc(requestTimeout/2, func() { close(goOn) }) // long enough to detect the truncation
+		if again := w.Next(); string(again.Body) != "b" {
+			t.Errorf("%q comes, want b", again.Body)
 		}
-		return nil, nil, false
+		kafkatest.Eventually(t, "the offset of b is committed", func() bool { return topic.Committed(0) == 1 })
 	})
-	config := topic.Config()
-	config.OutOfRange, config.FetchWait = kafka.OutOfRangeFirst, 20*time.Millisecond
-	w := kafkatest.Start(t, config)
-	w.Want("a", "b", "c")
-	<-underWay
-	truncate(c).Store(1)
-	time.AfterFunc(300*time.Millisecond, func() { close(goOn) }) // long enough to notice
-	if again := w.Next(); string(again.Body) != "b" {
-		t.Errorf("%q comes, want b", again.Body)
-	}
-	kafkatest.Eventually(t, "the offset of b is committed", func() bool { return topic.Committed(0) == 1 })
 }

@@ -91,31 +91,32 @@ func TestWindowWaitsForACommitThatFails(t *testing.T) {
 
 // Failed commits are retried with Config.Backoff, not on every acknowledgement.
 func TestFailingCommitsBackOff(t *testing.T) {
-	t.Parallel()
-	const window = 400
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	bodies := make([]string, window)
-	topic.Send(0, bodies...)
-	topic.Commit(0, 0)
-	fence := newFence(c)
-	fence.up.Store(true)
-	config := topic.Config()
-	config.MaxUncommitted, config.CommitInterval = window, time.Hour
-	config.Backoff.Min, config.Backoff.Max = 200*time.Millisecond, 200*time.Millisecond
-	w := kafkatest.Start(t, config)
-	began := time.Now()
-	for _, body := range bodies {
-		w.Want(body)
-		time.Sleep(time.Millisecond) // the handler
-	}
-	limit := 2 + int32(time.Since(began)/(config.Backoff.Min/2))
-	if n := fence.refused.Load(); n > limit {
-		t.Errorf("%d commits were tried within %v, want %d at most", n, time.Since(began), limit)
-	}
-	// A commit that is under way may lack the last message, which would then wait for CommitInterval.
-	before := fence.refused.Load()
-	kafkatest.Eventually(t, "another try", func() bool { return fence.refused.Load() > before })
-	fence.up.Store(false)
-	kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == window })
+	simulate(t, func(t *testing.T) {
+		const window = 400
+		c := newVirtualCluster(t, 3)
+		topic := c.newTopic(1)
+		bodies := make([]string, window)
+		topic.Send(0, bodies...)
+		topic.Commit(0, 0)
+		fence := newFence(c.Cluster)
+		fence.up.Store(true)
+		config := topic.Defaults()
+		config.MaxUncommitted, config.CommitInterval = window, time.Hour
+		config.Backoff.Min, config.Backoff.Max = 200*time.Millisecond, 200*time.Millisecond
+		w := kafkatest.Start(t, config)
+		began := time.Now()
+		for _, body := range bodies {
+			w.Want(body)
+			time.Sleep(time.Millisecond) // the handler
+		}
+		limit := 2 + int32(time.Since(began)/(config.Backoff.Min/2))
+		if n := fence.refused.Load(); n > limit {
+			t.Errorf("%d commits were tried within %v, want %d at most", n, time.Since(began), limit)
+		}
+		// A commit that is under way may lack the last message, which would then wait for CommitInterval.
+		before := fence.refused.Load()
+		kafkatest.Eventually(t, "another try", func() bool { return fence.refused.Load() > before })
+		fence.up.Store(false)
+		kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == window })
+	})
 }
