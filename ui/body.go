@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/status"
 )
 
 const (
@@ -30,7 +31,7 @@ func newBodyView(body []byte) bodyView {
 	case len(body) == 0:
 		return bodyView{Remark: "The body is empty."}
 	case len(body) > maxBodyBytes:
-		shown.Remark = fmt.Sprintf("Showing the first %s of %s bytes. Download the body to see the rest.", number(maxBodyBytes), number(int64(len(body))))
+		shown.Remark = fmt.Sprintf("Showing the first %s of %s bytes. Download the body to see the rest.", status.Number(maxBodyBytes), status.Number(int64(len(body))))
 	}
 	if head := body[:min(len(body), maxBodyBytes)]; utf8.Valid(body) && bytes.IndexByte(head, 0) < 0 {
 		shown.Text = plaintext.Indent(head)
@@ -67,7 +68,7 @@ func newDraft(body []byte) *draft {
 func parseDraft(old []byte, typed string) ([]byte, error) {
 	switch d := newDraft(old); {
 	case d == nil:
-		return nil, fmt.Errorf("the web UI edits bodies of up to %s bytes: use ackafter failures edit", number(maxBodyBytes))
+		return nil, fmt.Errorf("the web UI edits bodies of up to %s bytes: use ackafter failures edit", status.Number(maxBodyBytes))
 	case old == nil && typed == "":
 		return nil, nil
 	case d.Base64:

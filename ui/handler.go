@@ -4,8 +4,9 @@
 // The handler shows message bodies and performs no authentication, so wrap it in your own middleware. It
 // is read-only unless Config.Actor identifies the user.
 //
-// It uses no JavaScript or external resources, and escapes all message content. Changes are POST requests,
-// which are rejected if they come from another origin.
+// It uses no external resources, and escapes all message content. Its only script refreshes a page in place;
+// without JavaScript, the page reloads instead. Changes are POST requests, which are rejected if they come
+// from another origin.
 //
 // A page shows up to 200 groups or rows, 20 earlier errors, and 256 KiB of a body. The charts cover a day.
 package ui
@@ -114,14 +115,16 @@ func New(pool *pgxpool.Pool, cfg Config) (*Handler, error) {
 		"webhooks":    h.reports("Webhooks", operator.Webhooks),
 		"requests":    h.reports("Requests", operator.Requests, operator.Steps, operator.Orphans),
 		"history":     {get: h.history},
-		"style.css":   {get: stylesheet},
+		"cancel":      {get: h.confirmCancel, post: h.cancel},
+		"style.css":   asset("style.css"),
+		"refresh.js":  asset("refresh.js"),
 	}
 	return h, nil
 }
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
+	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Referrer-Policy", "same-origin")
 	w.Header().Set("Cache-Control", "no-store")

@@ -12,6 +12,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/status"
 )
 
 // confirmation is the data of the page that precedes a bulk discard or restore.
@@ -119,5 +120,5 @@ func reportChange(w http.ResponseWriter, changed string, n int64, err error) err
 		return err
 	}
 	return &httpError{http.StatusServiceUnavailable, "The change was interrupted",
-		fmt.Sprintf("%s messages were %s. Repeat the action for the rest.\n\n%v", number(n), changed, err)}
+		fmt.Sprintf("%s messages were %s. Repeat the action for the rest.\n\n%v", status.Number(n), changed, err)}
 }

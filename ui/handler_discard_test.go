@@ -34,7 +34,7 @@ func TestTimelineAndSelectionKeepTextInert(t *testing.T) {
 	for _, path := range []string{"overview", "overview?range=30d", "trace?q=" + url.QueryEscape(text), "discard-all?" + row} {
 		page := s.get(200, path)
 		require.Contains(t, page, "&lt;script&gt;", path)
-		require.NotRegexp(t, "<script|\x1b|\u202e", page, path)
+		require.NotRegexp(t, "<script>|\x1b|\u202e", page, path)
 	}
 	s.get(400, "overview?range=1")
 	s.get(400, "trace?q=a&page=99999999999999999999")

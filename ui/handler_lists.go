@@ -20,6 +20,7 @@ type groupTotals struct {
 	Groups            []failures.Group
 	Causes            []operator.Cause // the groups to show
 	Status            *status.Status   // set on the first page
+	StatusErr         error            // why Status is nil there
 	Capped            bool             // Groups and the totals may be incomplete
 	Messages, ForGood int64
 	Oldest, Newest    time.Time
@@ -59,7 +60,7 @@ func (h *Handler) groups(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if link("", r.URL.Query()) == "" {
-		o.Status, _ = status.Read(r.Context(), h.pool, h.cfg.Schema) // the overview shows the error
+		o.Status, o.StatusErr = status.Read(r.Context(), h.pool, h.cfg.Schema)
 	}
 	return h.render(w, r, page{Template: "groups", Title: "Failed messages", Tab: "failed", Data: o})
 }
@@ -117,7 +118,7 @@ func (h *Handler) retryAll(w http.ResponseWriter, r *http.Request) error {
 	done, err := h.store.As(h.actor(r)).RetryAll(r.Context(), f, failures.RetryOptions{})
 	if err != nil && done.Messages > 0 {
 		return &httpError{http.StatusServiceUnavailable, "The retry was interrupted",
-			fmt.Sprintf("%s messages were queued for retry. Retry again for the rest.\n\n%v", number(done.Messages), err)}
+			fmt.Sprintf("%s messages were queued for retry. Retry again for the rest.\n\n%v", status.Number(done.Messages), err)}
 	}
 	if err != nil {
 		return err

@@ -68,7 +68,7 @@ func (h *Handler) overview(w http.ResponseWriter, r *http.Request) error {
 	if intervals != nil {
 		o.Activity = newActivityCharts(period, intervals)
 	}
-	return h.render(w, r, page{Template: "overview", Title: "Overview", Tab: "overview", Live: true, Data: o})
+	return h.render(w, r, page{Template: "overview", Title: "Overview", Tab: "overview", Data: o})
 }
 
 // hasManyFailures reports whether grouping all failed messages could make the overview slow.

@@ -59,7 +59,7 @@ insert into %s.pauses (subscriber_id, topic, reason, actor) values ('billing', $
 	for _, path := range []string{"", "overview", "workers", "resume?subscriber=billing"} {
 		page := s.get(200, path)
 		require.Contains(t, page, "&lt;script&gt;", path)
-		require.NotRegexp(t, "<script|<img|\u202e", page, path)
+		require.NotRegexp(t, "<script>|<img|\u202e", page, path)
 	}
 }
 
@@ -89,4 +89,35 @@ insert into %s.outbox_scheduled (not_before, shard, id, aggregatetype, type) val
 	require.Contains(t, s.get(200, "stale"), "order/42")
 	require.Regexp(t, `(?s)event-now.*event-later`, s.get(200, "outbox"))
 	require.Contains(t, s.get(200, "overview"), "Nothing needs attention")
+}
+
+func TestLivePagesRefreshEvenAfterAnError(t *testing.T) {
+	s := openSite(t)
+	const script, fallback = `<script src="refresh.js"`, `<noscript><meta http-equiv="refresh"`
+	require.Contains(t, s.get(200, "refresh.js"), "fetch(")
+	for _, path := range []string{"?body=DE44", "overview?refresh=off", "history"} {
+		require.NotContains(t, s.get(200, path), script, path)
+	}
+	s.MustExec(t, "alter table %s.workers drop column report")
+	require.Contains(t, s.get(200, ""), "The status is unknown")
+	for path, code := range map[string]int{"": 200, "overview": 503, "workers": 503} {
+		page := s.get(code, path)
+		require.Contains(t, page, script, path)
+		require.Contains(t, page, fallback, path)
+	}
+}
+
+func TestScheduledEventIsCanceled(t *testing.T) {
+	s := openSite(t)
+	s.MustExec(t, `insert into %s.outbox_scheduled (not_before, shard, id, aggregatetype, type)
+select now() + interval '1 h', 0, id, 't', '' from unnest(array['remind/7', 'other']) id`)
+	const path = "cancel?id=remind%2F7"
+	require.Contains(t, s.get(200, "outbox"), path)
+	require.Contains(t, s.get(200, path), "cannot be undone")
+	s.post(400, path, "", "note=")
+	s.post(400, "cancel", "", "note=paid")
+	s.post(303, path, "", "note=paid")
+	s.post(404, path, "", "note=paid")
+	require.Equal(t, 1, s.Int(t, "select count(*) from %s.outbox_scheduled"))
+	require.Regexp(t, `(?s)on-call.*cancel.*remind/7.*paid`, s.get(200, "history"))
 }

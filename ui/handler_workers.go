@@ -43,7 +43,7 @@ func (h *Handler) workers(w http.ResponseWriter, r *http.Request) error {
 	if only != "" && len(lists) == 0 {
 		return unknownSubscriber()
 	}
-	return h.render(w, r, page{Template: "workers", Title: "Workers", Tab: "workers", Live: true, Data: struct {
+	return h.render(w, r, page{Template: "workers", Title: "Workers", Tab: "workers", Data: struct {
 		Status *status.Status
 		Lists  []workerList
 	}{s, lists}})
@@ -54,7 +54,7 @@ func unknownSubscriber() error {
 }
 
 // controlForm shows the form that pauses, resumes or retires a subscriber. It has its own page, which
-// does not refresh while the operator types.
+// does not refresh.
 func (h *Handler) controlForm(w http.ResponseWriter, r *http.Request) error {
 	s, err := status.Read(r.Context(), h.pool, h.cfg.Schema)
 	if err != nil {

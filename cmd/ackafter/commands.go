@@ -41,6 +41,7 @@ func commands() []command {
 		{"outbox status", "", "count events that wait, are retried or require action", status(operator.Outbox)},
 		{"outbox waiting", "", "list the oldest events that wait for a dispatcher", status(operator.WaitingEvents)},
 		{"outbox scheduled", "", "list the next scheduled events", status(operator.ScheduledEvents)},
+		{"outbox cancel", "ID", "delete a scheduled event", cancelEvent},
 		{"stale", "", "list entities for which inbox.Stale has skipped versions", status(operator.SkippedVersions)},
 		{"webhooks status", "", "count webhooks waiting for a worker", status(operator.Webhooks)},
 		{"requests status", "", "list accepted requests that have no final response", status(operator.Requests)},

@@ -63,7 +63,7 @@ func everyCommand() (lines []string) {
 			line += " 1"
 		}
 		words := strings.Fields(cmd.name)
-		line += map[string]string{"edit": " --file -", "discard": " --note why", "ui": " --listen 127.0.0.1:0",
+		line += map[string]string{"edit": " --file -", "discard": " --note why", "cancel": " --note why", "ui": " --listen 127.0.0.1:0",
 			"pause": " --reason why", "orphans": " --undo --yes", "confirm": " --subscriber s --yes",
 			"resolve": " --scope a --step b --no-effect", "reset": " --scope a --step b --yes"}[words[len(words)-1]]
 		if cmd.name != "version" && cmd.name != "grants" { // these need no database

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/heartbeat"
 	"github.com/ackafter/ackafter/internal/operator/operatortest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
@@ -84,4 +85,48 @@ func TestHostsAndReasonsAreEscaped(t *testing.T) {
 		require.Contains(t, out, `\u009b\u202e`)
 		require.False(t, strings.ContainsAny(out, "\x1b\u009b\u202e\r"), "%q", out)
 	}
+}
+
+func TestOperatorCancelsAScheduledEvent(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.MustExec(t, `insert into %s.outbox_scheduled (not_before, shard, id, aggregatetype, type)
+select now() + interval '1 h', 0, id, 't', '' from unnest(array['remind-7', 'other']) id`)
+	s.requireOutput(2, "outbox cancel remind-7", "needs --note")
+	s.run(2, "outbox cancel --note paid")
+	s.requireOutput(0, "outbox cancel remind-7 --note paid", "will not be published")
+	s.requireOutput(1, "outbox cancel remind-7 --note paid", "no scheduled event has this ID")
+	require.Equal(t, 1, s.Int(t, "select count(*) from %s.outbox_scheduled"))
+	require.Regexp(t, `cancel .*remind-7.*paid`, s.run(0, "history"))
+}
+
+func TestRetireKeepsAPause(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.addWorker("a", "-2 min", heartbeat.Report{Sample: heartbeat.Sample{State: heartbeat.Stopped}})
+	s.requireOutput(0, "check --uses viewer", "no worker is running")
+	s.run(0, "pause billing --reason migration")
+	require.Regexp(t, `billing +paused`, s.run(0, "status"), "the pause explains why no worker runs")
+	s.run(0, "retire billing")
+	s.MustExec(t, "update %s.pauses set paused_at = now() - interval '2 h'")
+	s.requireOutput(3, "status", "2h ago: migration")
+}
+
+func TestPauseOfATopicHidesOnlyItsOwnRetries(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.Fill("billing", 1, "declined")
+	s.MustExec(t, `update %s.failed_messages set topic = 'payments', next_attempt_at = now() - interval '1 h';
+insert into %s.pauses (subscriber_id, topic, reason, actor) values ('billing', 'refunds', '', '')`)
+	s.requireOutput(3, "status", "a retry has been due")
+	s.MustExec(t, "update %s.pauses set topic = 'payments'")
+	s.run(0, "status")
+}
+
+func TestMessagePostponedBeforeAnotherWithItsKeyIsReported(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.SetAside("billing", operatortest.Payment("refund", "{}"), consumer.ReasonWaiting, "no payment yet")
+	s.SetAside("billing", operatortest.Payment("payment", "{}"), consumer.ReasonBehind, "")
+	s.MustExec(t, `update %s.failed_messages set message_key = convert_to(message_id, 'UTF8'), failed_at = now() - interval '45 s',
+	next_attempt_at = case when reason = 'waiting' then now() + interval '1 h' end`)
+	s.run(0, "status")
+	s.MustExec(t, "update %s.failed_messages set message_key = 'order-7'")
+	s.requireOutput(3, "status", `"refund" is postponed, and "payment" with the same key has waited behind it`)
 }

@@ -25,6 +25,8 @@ type Report struct {
 	// Columns holds the SQL column names. The UI links a "subscriber" column to its failed messages.
 	Columns []string
 	Rows    [][]any
+	// Cancelable reports that the first column holds IDs for [CancelEvent].
+	Cancelable bool
 	// Truncated reports whether rows were omitted.
 	Truncated bool
 }

@@ -142,7 +142,8 @@ from %s.outbox order by seq`)
 // ScheduledEvents reports the scheduled events that are due first.
 func ScheduledEvents(ctx context.Context, pool *pgxpool.Pool, schema string) (Report, error) {
 	return Report{
-		Title: "Scheduled events", None: "No event is scheduled.", Advice: "A dispatcher publishes each event when it is due.",
+		Title: "Scheduled events", None: "No event is scheduled.", Cancelable: true,
+		Advice: "A dispatcher publishes each event when it is due. `ackafter outbox cancel ID` prevents that.",
 	}.read(ctx, pool, schema, "outbox_scheduled", `select id, destination, aggregatetype as topic, aggregateid as key, type,
 	to_char(not_before at time zone 'UTC', 'YYYY-MM-DD HH24:MI:SS "UTC"') as due from %s.outbox_scheduled order by not_before, seq`)
 }

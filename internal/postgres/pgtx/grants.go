@@ -189,6 +189,7 @@ func maintenanceComponents() []Component {
 			Required: []Grants{OperatorGrants},
 			Optional: map[string]Grants{
 				"deciding about rewinds":           DecideRewindGrants,
+				"canceling scheduled events":       {"outbox_scheduled": "delete"},
 				"pausing and retiring subscribers": PauseGrants,
 			},
 		},

@@ -50,8 +50,9 @@ func startBrowser(t *testing.T) *rod.Browser {
 type tab struct {
 	*rod.Page
 	*operatortest.Fixture
-	t    *testing.T
-	home string
+	t      *testing.T
+	home   string
+	server *httptest.Server
 }
 
 func newTab(t *testing.T, page *rod.Page) *tab {
@@ -61,7 +62,7 @@ func newTab(t *testing.T, page *rod.Page) *tab {
 	server := httptest.NewServer(http.StripPrefix("/admin/inbox", handler))
 	t.Cleanup(server.Close)
 	page = page.Timeout(3 * time.Minute).WithPanic(func(err any) { require.FailNow(t, "browser", "%v", err) })
-	return &tab{Page: page, Fixture: fixture, t: t, home: server.URL + "/admin/inbox"}
+	return &tab{Page: page, Fixture: fixture, t: t, home: server.URL + "/admin/inbox", server: server}
 }
 
 // open navigates to address. It also consumes the load event, which arrives after MustWaitLoad returns and
@@ -96,4 +97,11 @@ func (b *tab) screenshot(name, scheme string) {
 	media := proto.EmulationSetEmulatedMedia{Features: []*proto.EmulationMediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
 	require.NoError(b.t, media.Call(b.Page))
 	b.MustScreenshotFullPage(filepath.Join(*screenshots, name+".png"))
+}
+
+// screenshotOfWindow does not change the scroll position, unlike screenshot.
+func (b *tab) screenshotOfWindow(name string) {
+	if *screenshots != "" {
+		b.MustScreenshot(filepath.Join(*screenshots, name+".png"))
+	}
 }

@@ -21,6 +21,8 @@ func TestInChromium(t *testing.T) {
 	t.Run("an order is traced and retried", func(t *testing.T) { traceOrder(t, newTab(t, page)) })
 	t.Run("messages are discarded and restored", func(t *testing.T) { discardAndRestore(t, newTab(t, page)) })
 	t.Run("a form of another origin changes nothing", func(t *testing.T) { otherOrigin(t, newTab(t, page)) })
+	t.Run("the overview survives a restart of its server", func(t *testing.T) { restart(t, newTab(t, page)) })
+	t.Run("the first page refreshes around a filter that is being typed", func(t *testing.T) { typing(t, newTab(t, page)) })
 	page.MustSetViewport(390, 800, 1, false)
 	t.Run("markup stays text, and fits a phone", func(t *testing.T) { markup(t, newTab(t, page)) })
 }
@@ -84,7 +86,7 @@ func markup(t *testing.T, b *tab) {
 	requireInert := func() {
 		t.Helper()
 		b.requireText("main", "<script>document.title")
-		require.False(t, b.MustHas("script, img"))
+		require.False(t, b.MustHas("main script, img"))
 		require.True(t, b.MustEval("() => document.documentElement.scrollWidth <= innerWidth").Bool())
 	}
 	b.SetAsideWithText(operatortest.Markup)

@@ -1,0 +1,31 @@
+package ui
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/outbox"
+)
+
+func (h *Handler) confirmCancel(w http.ResponseWriter, r *http.Request) error {
+	return h.render(w, r, page{Template: "cancel", Title: "Cancel an event", Tab: "Outbox"})
+}
+
+func (h *Handler) cancel(w http.ResponseWriter, r *http.Request) error {
+	note := strings.TrimSpace(r.PostForm.Get("note"))
+	if note == "" {
+		return badRequest(errors.New("enter a reason for the history"))
+	}
+	err := operator.CancelEvent(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"), h.actor(r), note)
+	switch {
+	case errors.Is(err, operator.ErrNotScheduled):
+		return &httpError{http.StatusNotFound, "The event is not scheduled", unchanged + "\n\n" + err.Error()}
+	case errors.Is(err, outbox.ErrInvalid):
+		return badRequest(err)
+	case err != nil:
+		return err
+	}
+	return redirect(w, "outbox")
+}
