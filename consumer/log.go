@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/logsample"
 )
 
 // Log attribute keys. They follow OpenTelemetry's semantic conventions where one exists.
@@ -27,7 +29,7 @@ const (
 type messageLog struct{ *slog.Logger }
 
 func newMessageLog(logger *slog.Logger, subscriber string, source Source) messageLog {
-	logger = logger.With(attrSubscriber, subscriber)
+	logger = logsample.New(logger).With(attrSubscriber, subscriber)
 	if s, ok := optional[SystemNamer](source); ok {
 		logger = logger.With(attrSystem, s.System())
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/brokers"
+	"github.com/ackafter/ackafter/internal/logsample"
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/sourcelink"
@@ -102,7 +103,7 @@ func (c Config) withDefaults() Config {
 	c.DatabaseTimeout = cmp.Or(c.DatabaseTimeout, 30*time.Second)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 5*time.Second)
 	c.AbandonTimeout = cmp.Or(c.AbandonTimeout, 10*time.Second)
-	c.Logger = cmp.Or(c.Logger, slog.Default()).With("ackafter.subscriber", c.subscriber())
+	c.Logger = logsample.New(cmp.Or(c.Logger, slog.Default())).With("ackafter.subscriber", c.subscriber())
 	return c
 }
 
