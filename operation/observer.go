@@ -36,6 +36,9 @@ type Activity struct {
 	Name string
 	// Step is the step's name, for KindStep and KindUndo.
 	Step string
+	// System names the publisher's messaging system, for KindPublish. It is empty unless the publisher
+	// implements consumer.SystemNamer.
+	System string
 	// Events is the batch, for KindPublish. It must not be modified or retained.
 	Events []*consumer.Message
 }

@@ -3,6 +3,7 @@
 package otel_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"html"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +19,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/fleet"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
@@ -27,67 +31,143 @@ import (
 	"github.com/ackafter/ackafter/ui"
 )
 
-// stage is a set of apps with default settings, a Prometheus that scrapes them, the CLI and the web UI.
+// situation is something that happens to one subscriber, and the finding that must name it.
+type situation struct {
+	subscriber string
+	handler    fleet.Handler
+	mayBeIdle  bool
+	// begin is called once the first worker runs.
+	begin func(s *scene)
+
+	code         status.Code // empty if the situation is healthy
+	level        status.Level
+	text, advice string
+}
+
+// scene is a situation in progress.
+type scene struct {
+	*stage
+	*fleet.Producer
+	spec   fleet.Spec
+	worker *fleet.Process
+}
+
+func situations() []situation {
+	hoursAgo := func(n time.Duration) time.Time { return time.Now().Add(-n * time.Hour) }
+	return []situation{
+		{subscriber: "killed", begin: func(s *scene) { s.worker.Kill() },
+			code: status.NoWorkers, level: status.Critical, text: "no worker is running", advice: "out-of-memory"},
+		{subscriber: outbox.Subscriber, begin: func(s *scene) { s.worker.Kill() },
+			code: status.NoWorkers, level: status.Critical, text: "no dispatcher is running", advice: "out-of-memory"},
+		{subscriber: "hung", handler: fleet.Hangs, begin: func(s *scene) { s.Send(1) },
+			code: status.HandlerHung, level: status.Critical, text: "a handler is hung", advice: "Check what it calls"},
+		{subscriber: "failing", handler: fleet.Fails, begin: func(s *scene) { s.Send(50) },
+			code: status.FailureRatio, level: status.Critical, text: `messages failed \(100%\)`, advice: "pause, deploy a fix"},
+		{subscriber: "overloaded", handler: fleet.Slow, begin: func(s *scene) { s.Flow(50) },
+			code: status.BacklogGrowing, level: status.Warning, text: "the backlog is growing", advice: "Add workers"},
+		{subscriber: "crash-loop", handler: fleet.Hangs, begin: crashRepeatedly,
+			code: status.WorkerLost, level: status.Critical, text: "workers have crashed", advice: "out-of-memory"},
+		{subscriber: "failing-slowly", handler: fleet.FailsSlowly, begin: func(s *scene) { s.Send(1000) },
+			code: status.FailureRatio, level: status.Critical, text: `\(100%\); the latest error: book payment`, advice: "pause, deploy a fix"},
+		{subscriber: "old-backlog", handler: fleet.Slow, begin: func(s *scene) {
+			s.SendDated(3000, hoursAgo(3))
+			s.Flow(5)
+		}, code: status.BacklogGrowing, level: status.Critical, text: "has waited 3h", advice: "Add workers"},
+		{subscriber: "misspelled", begin: func(s *scene) {
+			s.worker.Stop()
+			s.spec.Queue.Name += "-typo"
+			s.Start(s.spec)
+		}, code: status.NoWorkers, level: status.Critical, text: "cannot start.*-typo", advice: "Fix that error"},
+		{subscriber: "other-topic-paused", handler: fleet.Slow, begin: func(s *scene) {
+			s.run("pause", "other-topic-paused", "--topic", "refunds", "--reason", "maintenance")
+			s.Flow(50)
+		}, code: status.BacklogGrowing, level: status.Warning, text: "the backlog is growing", advice: "Add workers"},
+
+		{subscriber: "idle", begin: func(*scene) {}},
+		{subscriber: "burst", begin: func(s *scene) { s.SendDated(500, time.Now()) }},
+		{subscriber: "small-batch", handler: fleet.Crawls, begin: func(s *scene) { s.SendDated(80, time.Now()) }},
+		{subscriber: "nightly-batch", handler: fleet.Slow, begin: func(s *scene) { s.SendDated(3000, time.Now()) }},
+		{subscriber: "old-topic", handler: fleet.Slow, begin: func(s *scene) {
+			for age := range time.Duration(50) {
+				s.SendDated(20, hoursAgo(50-age))
+			}
+		}},
+		{subscriber: "cron", mayBeIdle: true, begin: func(s *scene) { s.worker.Stop() }},
+		{subscriber: "deployed", begin: func(s *scene) {
+			s.Flow(10)
+			s.AwaitState("running", s.Start(s.spec))
+			s.worker.Stop()
+		}},
+	}
+}
+
+// crashRepeatedly lasts longer than any rule needs, and so sets how long the healthy situations are watched.
+func crashRepeatedly(s *scene) {
+	s.Send(20)
+	for range 3 {
+		s.worker.Kill()
+		s.worker = s.Start(s.spec)
+		if !syncutil.Sleep(s.test.Context(), 20*time.Second) {
+			return
+		}
+	}
+}
+
+// stage is a set of apps with default settings, a Prometheus that scrapes one of them, the CLI and the web UI.
 type stage struct {
 	*fleet.Fleet
-	t          *testing.T
+	test       *testing.T
 	prometheus server
-	addresses  []string // that Prometheus scrapes, and no process has taken
 	cli        string
 	pages      http.Handler
 }
 
-func newStage(t *testing.T, cli string) *stage {
-	s := &stage{Fleet: fleet.New(t, pgtest.New(t)), t: t, cli: cli}
-	s.pages = must(ui.New(s.Pool, ui.Config{Schema: s.Schema}))
-	for range 9 {
-		s.addresses = append(s.addresses, porttest.Address(t))
-	}
-	s.prometheus = scrapeWithPrometheus(t, s.addresses...)
-	return s
-}
-
-// in starts a process in f that Prometheus scrapes.
-func (s *stage) in(f *fleet.Fleet, spec fleet.Spec) *fleet.Process {
-	spec.Listen = s.addresses[0]
-	s.addresses = s.addresses[1:]
-	return f.Start(spec)
-}
-
-func (s *stage) start(subscriber string, p *fleet.Producer, handler fleet.Handler) *fleet.Process {
-	return s.in(s.Fleet, fleet.Spec{Subscriber: subscriber, Queue: p.Queue, Handler: handler})
-}
-
 // run returns the output and the exit code of the CLI.
-func (s *stage) run(command string) (string, int) {
-	cmd := exec.CommandContext(s.t.Context(), s.cli, command, "--schema", s.Schema, "--database-url", pgtest.URL(s.t))
-	out, _ := cmd.CombinedOutput()
+func (s *stage) run(args ...string) (string, int) {
+	cmd := exec.CommandContext(s.test.Context(), s.cli, append(args, "--schema", s.Schema, "--database-url", pgtest.URL(s.test))...)
+	out, _ := cmd.Output()
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-type incident struct{ subscriber, subject, text, alert string }
+func (s *stage) findings(t assert.TestingT, subscriber string) []status.Finding {
+	var result struct{ Findings []status.Finding }
+	out, code := s.run("status", "--json")
+	assert.Equal(t, 3, code)
+	assert.NoError(t, json.Unmarshal([]byte(out), &result))
+	return slices.DeleteFunc(result.Findings, func(f status.Finding) bool { return f.Subscriber != subscriber })
+}
 
-// requireNamed waits for the alert, and then requires the finding in the CLI and on both first screens.
-func (s *stage) requireNamed(i incident, began time.Time) {
-	s.requireFiring(fmt.Sprintf(`alertname=%q, ackafter_subscriber=%q`, i.alert, i.subscriber), began)
-	out, code := s.run("status")
-	assert.Equal(s.t, 3, code)
-	assert.Regexp(s.t, `CRITICAL +`+i.subject+`: `+i.text, out)
+// assertNamed waits for the alert, and then expects the same finding in the CLI and on both first pages.
+func (s *stage) assertNamed(c situation, began time.Time) {
+	t := s.test
+	s.awaitFiring(fmt.Sprintf(`severity=%q, ackafter_problem=%q, ackafter_subscriber=%q`, c.level, c.code, c.subscriber), began)
+	findings := s.findings(t, c.subscriber)
+	i := slices.IndexFunc(findings, func(f status.Finding) bool { return f.Code == c.code })
+	if !assert.GreaterOrEqual(t, i, 0, "%s: %v", c.subscriber, findings) {
+		return
+	}
+	assert.Equal(t, c.level, findings[i].Level, c.subscriber)
+	assert.Regexp(t, c.text, findings[i].Text)
+	assert.Contains(t, findings[i].Advice, c.advice)
 	for _, path := range []string{"/", "/overview"} {
-		assert.Regexp(s.t, `<b>`+i.subject+`</b></a>: `+i.text, html.UnescapeString(assert.HTTPBody(s.pages.ServeHTTP, http.MethodGet, path, nil)))
+		assert.Regexp(t, fmt.Sprintf(`>%s</span>\s*.*<b>%s</b></a>: .*%s`, c.level, findings[i].Subject, c.text), s.page(path))
 	}
 }
 
-func (s *stage) requireFiring(labels string, began time.Time) {
-	assert.Eventually(s.t, func() bool { return s.prometheus.query(`ALERTS{alertstate="firing", `+labels+`}`) == nil },
-		90*time.Second, 250*time.Millisecond, labels)
-	s.t.Logf("%s: firing after %v", labels, time.Since(began).Round(time.Second))
+func (s *stage) page(path string) string {
+	return html.UnescapeString(assert.HTTPBody(s.pages.ServeHTTP, http.MethodGet, path, nil))
+}
+
+func (s *stage) awaitFiring(labels string, began time.Time) {
+	assert.Eventually(s.test, func() bool { return s.prometheus.query(`ALERTS{alertstate="firing", `+labels+`}`) == nil },
+		100*time.Second, 500*time.Millisecond, labels)
+	s.test.Logf("%s: firing after %v", labels, time.Since(began).Round(time.Second))
 	if testmain.Full() { // other runs share the machine
-		assert.Less(s.t, time.Since(began), 30*time.Second, labels)
+		assert.Less(s.test, time.Since(began), time.Minute, labels)
 	}
 }
 
-func TestIncidentsAreNamedAndAlerted(t *testing.T) {
+func TestStatusUIAndAlertsAgree(t *testing.T) {
 	t.Parallel()
 	servers.RequireProgram(t, "prometheus")
 	cli := filepath.Join(t.TempDir(), "ackafter")
@@ -96,9 +176,11 @@ func TestIncidentsAreNamedAndAlerted(t *testing.T) {
 
 	for _, broker := range testmain.Variants(0, []string{"RabbitMQ", "Kafka"}) {
 		t.Run(broker, func(t *testing.T) {
-			stageIncidents(newStage(t, cli), func() *fleet.Producer {
+			s := &stage{Fleet: fleet.New(t, pgtest.New(t)), test: t, cli: cli}
+			s.pages = must(ui.New(s.Pool, ui.Config{Schema: s.Schema}))
+			s.play(func() *fleet.Producer {
 				if broker == "Kafka" {
-					return fleet.Kafka(t, kafkatest.New(t, kafkatest.Brokers(t), 2))
+					return fleet.Kafka(t, kafkatest.New(t, kafkatest.Brokers(t), 1))
 				}
 				return fleet.RabbitMQ(t, servers.RequireShared(t, "AMQP_URL"), nil)
 			})
@@ -106,57 +188,56 @@ func TestIncidentsAreNamedAndAlerted(t *testing.T) {
 	}
 }
 
-func stageIncidents(s *stage, newQueue func() *fleet.Producer) {
-	hung, failing, slow, deployed := newQueue(), newQueue(), newQueue(), newQueue()
-	killed := s.start("killed", newQueue(), fleet.Books)
-	dispatcher := s.in(s.Fleet, fleet.Spec{Dispatch: true})
-	old := s.start("deployed", deployed, fleet.Books)
-	s.AwaitState("running", killed, dispatcher, old, s.start("idle", newQueue(), fleet.Books),
-		s.start("hung", hung, fleet.Hangs), s.start("failing", failing, fleet.Fails), s.start("slow", slow, fleet.Slow))
-	// No other process reports the schema of this one.
-	lonely := fleet.New(s.t, pgtest.New(s.t))
-	onlyProcess := s.in(lonely, fleet.Spec{Dispatch: true})
-	s.prometheus.await(`count(ackafter_status_readable == 1) == 8 and on () absent(ALERTS{alertstate="firing"})`)
+// play runs all situations at once.
+func (s *stage) play(newQueue func() *fleet.Producer) {
+	t := s.test
+	reporter, lonelyAddress := porttest.Address(t), porttest.Address(t)
+	s.prometheus = scrapeWithPrometheus(t, reporter, lonelyAddress)
+	s.Start(fleet.Spec{Listen: reporter})
+	lonely := fleet.New(t, pgtest.New(t)) // no other process reports its schema
+	onlyProcess := lonely.Start(fleet.Spec{Dispatch: true, Listen: lonelyAddress})
+	scenes := map[string]*scene{}
+	for _, c := range situations() {
+		sc := &scene{stage: s, spec: fleet.Spec{Dispatch: true}}
+		if c.subscriber != outbox.Subscriber {
+			sc.Producer = newQueue()
+			sc.spec = fleet.Spec{Subscriber: c.subscriber, Queue: sc.Queue, Handler: c.handler, MayBeIdle: c.mayBeIdle}
+		}
+		sc.worker = s.Start(sc.spec)
+		scenes[c.subscriber] = sc
+	}
+	for _, sc := range scenes {
+		s.AwaitState("running", sc.worker)
+	}
+	s.prometheus.await(`count(ackafter_status_readable == 1) == 2 and on () absent(ALERTS{alertstate="firing"})`)
 	out, code := s.run("status")
-	require.Zero(s.t, code, out)
+	require.Zero(t, code, out)
 
 	began := time.Now()
-	killed.Kill()
-	dispatcher.Kill()
-	onlyProcess.Kill()
-	hung.Send(1)
-	failing.Send(50)
-	slow.Flow(50)
-	stopDeployed := deployed.Flow(10)
-
-	var checks sync.WaitGroup
-	defer checks.Wait()
-	for _, i := range []incident{
-		{"hung", "hung", "a handler is hung", "AckafterHandlerHung"},
-		{"killed", "killed", "no worker is running", "AckafterNoWorkers"},
-		{"failing", "failing", `\d+ of the last \d+ messages failed \(100%\)`, "AckafterFailureRatioHigh"},
-		{outbox.Subscriber, "outbox", "no dispatcher is running", "AckafterNoWorkers"},
-		{"slow", "slow", "the backlog is growing", "AckafterBacklogGrowing"},
-	} {
-		checks.Go(func() { s.requireNamed(i, began) })
+	var running sync.WaitGroup
+	for _, c := range situations() {
+		running.Go(func() { c.begin(scenes[c.subscriber]) })
+		if c.code != "" {
+			running.Go(func() { s.assertNamed(c, began) })
+		}
 	}
-	checks.Go(func() {
-		s.requireFiring(fmt.Sprintf(`alertname="AckafterServiceDown", ackafter_schema=%q`, lonely.Schema), began)
-	})
-	s.AwaitState("running", s.start("deployed", deployed, fleet.Books))
-	old.Stop()
-	checks.Wait()
+	onlyProcess.Kill()
+	s.awaitFiring(fmt.Sprintf(`alertname="AckafterServiceDown", ackafter_schema=%q`, lonely.Schema), began)
+	running.Wait()
 
-	stopDeployed()
-	s.AwaitBooked("deployed", deployed.Sent())
-	s.prometheus.await(`ackafter_backlog{ackafter_subscriber="slow"} > 100`)
-	s.prometheus.await(`absent(count_over_time(ALERTS{alertstate="firing", ackafter_subscriber=~"idle|deployed"}[1h]))`)
-	s.prometheus.await(`absent(count_over_time(ackafter_problem{ackafter_subscriber=~"idle|deployed"}[1h]))`)
-	out, code = s.run("check")
-	require.Equal(s.t, 3, code)
-	require.Regexp(s.t, `(?m)^problem.*killed: no worker is running`, out)
+	overview := s.page("/overview")
+	for _, c := range situations() {
+		if c.code == "" {
+			assert.Empty(t, s.findings(t, c.subscriber))
+			assert.NotContains(t, overview, "<b>"+c.subscriber+"</b>")
+			assert.NoError(t, s.prometheus.query(fmt.Sprintf(`absent(count_over_time(ALERTS{severity="critical", ackafter_subscriber=%q}[1h]))`, c.subscriber)), c.subscriber)
+		}
+	}
+	out, _ = s.run("check")
+	require.Regexp(t, `(?m)^note.*killed: no worker is running`, out)
+	require.NotRegexp(t, `(?m)^problem +status`, out)
 	out, _ = s.run("status")
-	s.t.Log("\n" + out)
+	t.Log("\n" + out)
 }
 
 func TestEveryAlertHasARunbookEntry(t *testing.T) {

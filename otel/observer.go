@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -106,11 +107,11 @@ func (o *observer) startSpan(ctx context.Context, a operation.Activity, name att
 }
 
 // startPublish starts a span for the batch, and with SingleTrace one in the trace of each event.
-// Topics are omitted, because those of webhooks may be URLs with secrets.
 func (o *observer) startPublish(ctx context.Context, a operation.Activity, name attribute.KeyValue) (context.Context, func(operation.Result)) {
 	title := strings.TrimSpace("send " + a.Name)
 	kind := trace.WithSpanKind(trace.SpanKindProducer)
-	common := trace.WithAttributes(name, keyOperation.String("send"), keyType.String("send"))
+	bounded := []attribute.KeyValue{name, keySystem.String(cmp.Or(a.System, "unknown")), keyOperation.String("send")}
+	common := trace.WithAttributes(slices.Concat(bounded, sentTo(a.System, a.Events), []attribute.KeyValue{keyType.String("send")})...)
 	producers, links := extract(o.cfg.Propagator, a.Events)
 	children := map[int]trace.Span{}
 	for i, p := range producers {
@@ -129,20 +130,20 @@ func (o *observer) startPublish(ctx context.Context, a operation.Activity, name 
 		if batch != nil {
 			endSpan(batch, firstError(r))
 		}
-		o.countSent(ctx, name, len(producers), r)
+		o.countSent(ctx, metric.WithAttributes(bounded...), len(producers), r)
 	}
 }
 
-func (o *observer) countSent(ctx context.Context, name attribute.KeyValue, events int, r operation.Result) {
+func (o *observer) countSent(ctx context.Context, common metric.AddOption, events int, r operation.Result) {
 	var confirmed int64
 	for i := range events {
 		if err := eventError(r, i); err == nil {
 			confirmed++
 		} else if !errors.Is(err, brokers.ErrNotSent) {
-			o.sent.Add(ctx, 1, metric.WithAttributes(name, keyError.String(errorType(err))))
+			o.sent.Add(ctx, 1, common, metric.WithAttributes(keyError.String(errorType(err))))
 		}
 	}
-	o.sent.Add(ctx, confirmed, metric.WithAttributes(name))
+	o.sent.Add(ctx, confirmed, common)
 }
 
 func firstError(r operation.Result) error { return cmp.Or(r.Err, cmp.Or(r.EventErrors...)) }

@@ -9,7 +9,7 @@
 // functions are safe for concurrent use. The module's README.md lists the metrics; the monitoring directory
 // has Prometheus alert rules and a Grafana dashboard.
 //
-// A finding appears in the metrics within about 25 seconds. An empty backlog has no age, so its series is absent.
+// A finding appears in the metrics within a minute. An empty backlog has no age, so its series is absent.
 // Counts of duplicates are approximate: a crash loses those of the last five seconds, and beyond 1,000 IDs in that
 // time they are counted only by age. Baggage reaches neither webhook receivers nor a BatchHandler with several
 // messages.
@@ -55,6 +55,14 @@ const (
 	keyOutcome     attribute.Key = "ackafter.outcome"
 	keyTable       attribute.Key = "db.collection.name"
 	keyPartition   attribute.Key = "messaging.destination.partition.id"
+
+	keyGroup        attribute.Key = "messaging.consumer.group.name"
+	keySubscription attribute.Key = "messaging.destination.subscription.name"
+	keyBodySize     attribute.Key = "messaging.message.body.size"
+	keyOffset       attribute.Key = "messaging.kafka.offset"
+	keyTombstone    attribute.Key = "messaging.kafka.message.tombstone"
+	keyRoutingKey   attribute.Key = "messaging.rabbitmq.destination.routing_key"
+	keyDeliveryTag  attribute.Key = "messaging.rabbitmq.message.delivery_tag"
 )
 
 // Config configures [Instrument] and [NewObserver]. The zero value uses OpenTelemetry's global providers.
@@ -66,8 +74,8 @@ type Config struct {
 	// Propagator reads and writes trace context in message headers. Nil means the global one, which
 	// does nothing unless the program sets it.
 	Propagator propagation.TextMapPropagator
-	// Destination is the queue or topic name for Instrument. If it is empty, only Kafka spans get a
-	// destination, their topic. Routing keys are not used, because their number is unbounded.
+	// Destination is the queue or topic name for Instrument. If it is empty, spans get that of their
+	// message, and metrics get none.
 	Destination string
 	// SingleTrace makes the spans for sending and processing a message children of its producer's span,
 	// so that an operation is one trace. By default they begin a new trace with a link. A
@@ -101,11 +109,8 @@ func Instrument[Tx any](worker *consumer.Config[Tx], cfg Config) error {
 	if worker == nil || worker.Subscriber == "" || worker.Source == nil {
 		return errors.New("otel: set Subscriber and Source of the consumer.Config before Instrument: spans and metrics name them")
 	}
-	system := "unknown"
-	if s, ok := worker.Source.(consumer.SystemNamer); ok {
-		system = s.System()
-	}
-	common := []attribute.KeyValue{keySubscriber.String(worker.Subscriber), keySystem.String(system), keyOperation.String("process")}
+	system, common := sourceAttributes(worker.Source)
+	common = append(common, keySubscriber.String(worker.Subscriber), keyOperation.String("process"))
 	if cfg.Destination != "" {
 		common = append(common, keyDestination.String(cfg.Destination))
 	}

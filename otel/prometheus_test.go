@@ -121,7 +121,7 @@ func (s server) awaitAllAlerts() {
 	alerts := regexp.MustCompile(`alert: (\w+)`).FindAllSubmatch(rules, -1)
 	require.NotEmpty(s.t, alerts)
 	for _, alert := range alerts {
-		if string(alert[1]) == "AckafterServiceDown" { // it needs a dead process: see TestIncidentsAreNamedAndAlerted
+		if string(alert[1]) == "AckafterServiceDown" { // it needs a dead process: see TestStatusUIAndAlertsAgree
 			continue
 		}
 		s.await(fmt.Sprintf("ALERTS{alertname=%q}", alert[1])) // firing, or pending where a rule waits for minutes
@@ -201,8 +201,7 @@ func TestAlertsAndDashboardInPrometheus(t *testing.T) {
 	failEveryActivity(t, observer)
 	must(otel.WatchLag(provider, "billing", laggingSource{}))
 	health.Store(consumer.Health{State: consumer.Paused, Rewinds: 2, Overdue: make([]consumer.Overdue, 1)})
-	_, err := otel.WatchTables(provider, db.Pool, otel.TablesConfig{Schema: db.Schema + "_missing"})
-	require.NoError(t, err)
+	must(otel.WatchStatus(provider, db.Pool, otel.TablesConfig{Schema: db.Schema + "_missing"}))
 
 	for _, query := range []string{
 		`messaging_client_consumed_messages_total == 13`,

@@ -17,19 +17,19 @@ import (
 // spans creates one span per transaction. By default producer spans are links, not parents: a batch
 // has many, and a retry may run hours after the producer's trace has ended.
 type spans struct {
-	cfg     Config
-	tracer  trace.Tracer
-	common  trace.SpanStartOption
-	name    string
-	byTopic bool // Message.Topic is the destination
+	cfg    Config
+	tracer trace.Tracer
+	common trace.SpanStartOption
+	name   string
+	system string
 }
 
 func newSpans(cfg Config, system string, common []attribute.KeyValue) *spans {
 	return &spans{
 		cfg: cfg, tracer: cfg.TracerProvider.Tracer(scope),
-		common:  trace.WithAttributes(append(slices.Clip(common), keyType.String("process"))...),
-		name:    strings.TrimSpace("process " + cfg.Destination),
-		byTopic: system == "kafka" && cfg.Destination == "",
+		common: trace.WithAttributes(append(slices.Clip(common), keyType.String("process"))...),
+		name:   strings.TrimSpace("process " + cfg.Destination),
+		system: system,
 	}
 }
 
@@ -49,7 +49,7 @@ func (s *spans) begin(ctx context.Context, ms []*consumer.Message) (context.Cont
 		ctx, span := s.startMessage(ctx, ms[0], producers[0], links...)
 		return ctx, func(o consumer.Outcome) { endSpan(span, o.Err) }
 	}
-	ctx, span := s.start(ctx, ms[0].Topic, trace.SpanContext{}, links, keyBatch.Int(len(ms))) // a batch is from one partition
+	ctx, span := s.start(ctx, ms[0], trace.SpanContext{}, links, keyBatch.Int(len(ms))) // a batch is from one partition
 	b := &batch{ms, producers, []trace.Span{span}}
 	return context.WithValue(ctx, batchKey{}, b), func(o consumer.Outcome) {
 		for _, span := range b.spans {
@@ -86,7 +86,7 @@ func (s *spans) startMessage(ctx context.Context, m *consumer.Message, p produce
 	if s.cfg.SingleTrace {
 		parent = p.span
 	}
-	ctx, span := s.start(p.withBaggage(ctx), m.Topic, parent, links, keyID.String(m.ID), keyAttempt.Int(m.Attempt), keyPosition.String(sanitize(m.Position)))
+	ctx, span := s.start(p.withBaggage(ctx), m, parent, links, messageAttributes(s.system, m)...)
 	if span.IsRecording() {
 		setOperation(operation.WithMessage(ctx, m), span)
 	}
@@ -94,14 +94,14 @@ func (s *spans) startMessage(ctx context.Context, m *consumer.Message, p produce
 }
 
 // start begins a new trace unless parent is valid.
-func (s *spans) start(ctx context.Context, topic string, parent trace.SpanContext, links []trace.Link, own ...attribute.KeyValue) (context.Context, trace.Span) {
+func (s *spans) start(ctx context.Context, m *consumer.Message, parent trace.SpanContext, links []trace.Link, own ...attribute.KeyValue) (context.Context, trace.Span) {
 	name := s.name
-	if s.byTopic {
-		name = name + " " + topic
-		own = append(own, keyDestination.String(topic))
+	if s.system == "kafka" && s.cfg.Destination == "" {
+		name += " " + m.Topic
 	}
+	// Config.Destination is in s.common, and takes precedence by coming later.
 	return s.tracer.Start(trace.ContextWithSpanContext(ctx, parent), name, trace.WithSpanKind(trace.SpanKindConsumer),
-		s.common, trace.WithAttributes(own...), trace.WithLinks(links...))
+		trace.WithAttributes(streamAttributes(s.system, m)...), s.common, trace.WithAttributes(own...), trace.WithLinks(links...))
 }
 
 func setOperation(ctx context.Context, span trace.Span) {

@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/internal/operation/timeline"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/replay"
+	"github.com/ackafter/ackafter/internal/unwrap"
 	"github.com/ackafter/ackafter/operation"
 )
 
@@ -49,6 +50,9 @@ func withContextHeaders(ctx context.Context, events []Event) []Event {
 // publishObserved calls the publisher, and reports the call to Config.Observer.
 func publishObserved(ctx context.Context, cfg *Config, ms []*consumer.Message) (results []error) {
 	activity := operation.Activity{Kind: operation.KindPublish, Name: cfg.Destination, Events: ms}
+	if namer, ok := unwrap.Find[consumer.SystemNamer](cfg.Publisher); ok {
+		activity.System = namer.System()
+	}
 	observe.Do(ctx, cfg.Observer, cfg.Logger, activity, func(ctx context.Context) operation.Result {
 		results = cfg.Publisher.Publish(ctx, ms)
 		if results != nil && len(results) != len(ms) {

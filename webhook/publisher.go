@@ -141,6 +141,9 @@ func (p *Publisher) Target(m *consumer.Message) brokers.Target {
 	return brokers.Target{Name: p.cfg.ReceiverName(m), Concurrency: p.cfg.Concurrency}
 }
 
+// System returns "webhook", for traces and metrics.
+func (*Publisher) System() string { return "webhook" }
+
 // Publish implements brokers.Publisher. The result depends on the response:
 //
 //   - 2xx confirms the event, and 410 is a permanent failure.

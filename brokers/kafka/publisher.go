@@ -108,6 +108,9 @@ func (p *Publisher) Target(m *consumer.Message) brokers.Target {
 	return brokers.Target{Name: partitionName(m.Topic, p.partitioner.choose(m.Topic, m.Key, ids))}
 }
 
+// System returns "kafka", for traces and metrics.
+func (*Publisher) System() string { return "kafka" }
+
 // Publish writes ms and waits for all in-sync replicas. Messages for an unavailable partition get
 // [brokers.ErrBackPressure]; those without a key go to a partition that has a leader.
 //

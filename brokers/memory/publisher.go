@@ -23,6 +23,9 @@ func (p *Publisher) Validate() error {
 	return p.broker.Validate()
 }
 
+// System returns "memory", for traces and metrics.
+func (*Publisher) System() string { return "memory" }
+
 // Publish appends copies of ms to the broker's streams. Like the Kafka publisher, it adds the
 // headers "id" and "type", unless an event has them. It never fails.
 func (p *Publisher) Publish(_ context.Context, ms []*consumer.Message) []error {

@@ -60,6 +60,9 @@ type event struct {
 	result  *error // an element of the result of Publish
 }
 
+// System returns "gcp_pubsub", for traces and metrics.
+func (*Publisher) System() string { return "gcp_pubsub" }
+
 // Publish implements [brokers.Publisher]. A message that Pub/Sub cannot carry fails permanently,
 // an exhausted quota is back pressure, and a missing or forbidden topic is a failed attempt.
 func (p *Publisher) Publish(ctx context.Context, ms []*consumer.Message) []error {

@@ -76,6 +76,9 @@ func (p *Publisher) Validate() error {
 	return nil
 }
 
+// System returns "rabbitmq", for traces and metrics.
+func (*Publisher) System() string { return "rabbitmq" }
+
 // Publish publishes ms as persistent messages, and waits for the confirmations. Each key has
 // one unconfirmed message at a time, because a full queue may reject one and accept the next.
 //

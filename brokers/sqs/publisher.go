@@ -52,6 +52,9 @@ func (p *Publisher) Validate() error {
 // Target implements [brokers.Targeter]. Each queue is a target.
 func (*Publisher) Target(m *consumer.Message) brokers.Target { return brokers.Target{Name: m.Topic} }
 
+// System returns "aws_sqs", for traces and metrics.
+func (*Publisher) System() string { return "aws_sqs" }
+
 // Publish implements [brokers.Publisher]. A message that SQS cannot carry fails permanently,
 // throttling is back pressure, and a missing or forbidden queue is a failed attempt.
 func (p *Publisher) Publish(ctx context.Context, ms []*consumer.Message) []error {

@@ -27,6 +27,7 @@ type Spec struct {
 	Subscriber string
 	Queue      Queue
 	Handler    Handler
+	MayBeIdle  bool
 	// Dispatch runs a dispatcher for the default destination.
 	Dispatch bool
 	// Listen is the address at which the process serves its probes and metrics. Empty means none.

@@ -61,16 +61,16 @@ func (q Queue) topology() *rabbitmq.Topology {
 type Producer struct {
 	Queue
 	t       *testing.T
-	publish func(ctx context.Context, ids []string) error
+	publish func(ctx context.Context, ids []string, sent time.Time) error
 	sent    atomic.Int64
 }
 
 // Kafka returns a producer for topic.
 func Kafka(t *testing.T, topic *kafkatest.Topic) *Producer {
-	publish := func(ctx context.Context, ids []string) error {
+	publish := func(ctx context.Context, ids []string, sent time.Time) error {
 		var ms []*consumer.Message
 		for _, id := range ids {
-			ms = append(ms, &consumer.Message{Key: []byte(id), Body: []byte("{}"), Headers: consumer.Headers{{Key: "id", Value: []byte(id)}}})
+			ms = append(ms, &consumer.Message{Time: sent, Key: []byte(id), Body: []byte("{}"), Headers: consumer.Headers{{Key: "id", Value: []byte(id)}}})
 		}
 		return topic.Publish(ctx, ms...)
 	}
@@ -90,11 +90,11 @@ func RabbitMQ(t *testing.T, url string, arguments amqp.Table) *Producer {
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = ch.QueueDelete(name, false, false, false) })
 
-	publish := func(ctx context.Context, ids []string) error {
+	publish := func(ctx context.Context, ids []string, sent time.Time) error {
 		var last *amqp.DeferredConfirmation
 		var err error
 		for _, id := range ids {
-			payment := amqp.Publishing{MessageId: id, Body: []byte("{}"), Headers: amqp.Table{"ackafter-key": id}}
+			payment := amqp.Publishing{MessageId: id, Timestamp: sent, Body: []byte("{}"), Headers: amqp.Table{"ackafter-key": id}}
 			last, err = ch.PublishWithDeferredConfirmWithContext(ctx, "", name, false, false, payment)
 			if err != nil {
 				return err
@@ -107,7 +107,10 @@ func RabbitMQ(t *testing.T, url string, arguments amqp.Table) *Producer {
 }
 
 // Send sends n payments, at least one, and waits until the broker has them.
-func (p *Producer) Send(n int) {
+func (p *Producer) Send(n int) { p.SendDated(n, time.Time{}) }
+
+// SendDated is like Send, but gives the payments a timestamp.
+func (p *Producer) SendDated(n int, sent time.Time) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	end := int(p.sent.Add(int64(n)))
@@ -115,7 +118,7 @@ func (p *Producer) Send(n int) {
 	for i := end - n; i < end; i++ {
 		ids = append(ids, fmt.Sprintf("pay-%04d", i))
 	}
-	assert.NoError(p.t, p.publish(ctx, ids))
+	assert.NoError(p.t, p.publish(ctx, ids, sent))
 }
 
 // Sent returns the number of payments so far.
