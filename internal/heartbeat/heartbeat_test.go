@@ -1,0 +1,53 @@
+package heartbeat
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+type countingStore struct {
+	t                  *testing.T
+	vacuumHeld         bool
+	exchanges, reports int
+	presumedDead       time.Time
+}
+
+func (s *countingStore) Exchange(_ context.Context, b Beat) (Reply, error) {
+	s.exchanges++
+	if !b.SkipReport {
+		assert.True(s.t, s.reports == 0 || time.Until(s.presumedDead) > lateness/2, "a report is late")
+		s.presumedDead = time.Now().Add(b.Report.Timeout())
+		s.reports++
+	}
+	return Reply{PausesRead: true, VacuumHeld: s.vacuumHeld && b.Expire}, nil
+}
+
+func TestCostOfAnIdleHour(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		interval           time.Duration
+		vacuumHeld         bool
+		exchanges, reports int
+	}{
+		"default":               {exchanges: 1800, reports: 600},
+		"slowed by the user":    {interval: time.Minute, exchanges: 60, reports: 60},
+		"under an old snapshot": {vacuumHeld: true, exchanges: 1800, reports: 120},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &countingStore{t: t, vacuumHeld: c.vacuumHeld}
+			h := Start(t.Context(), Config{Sample: func() Sample { return Sample{} }, Interval: c.interval, StopTimeout: time.Second, Logger: slog.Default()})
+			h.Use(store)
+			h.ReadPauses(t.Context())
+			time.Sleep(time.Hour)
+			h.Stop(nil)
+			require.InDelta(t, c.exchanges, store.exchanges, 3, name)
+			require.InDelta(t, c.reports, store.reports, 3, name)
+		})
+	}
+}
