@@ -169,10 +169,10 @@ type outcomeCounts struct {
 	lastError                            atomic.Pointer[attemptError]
 }
 
-// addFailedAttempt records an error. own reports that it counts against m, which is nil if it is unknown.
-func (c *outcomeCounts) addFailedAttempt(m *Message, err error, own bool) {
-	c.lastError.Store(&attemptError{err: err, at: time.Now()})
-	if own && m != nil && m.Attempt == 1 {
+// addFailedAttempt counts a message from its first failure, which may be long before it is set aside.
+func (c *outcomeCounts) addFailedAttempt(res result) {
+	c.lastError.Store(&attemptError{err: res.err, at: time.Now()})
+	if res.kind == resultFailed && len(res.fresh) == 1 && res.fresh[0].Attempt == 1 { // a failed batch is split first
 		c.failing.Add(1)
 	}
 }
@@ -197,7 +197,7 @@ func (c *outcomeCounts) addBatch(ms []*Message, verdicts []Verdict, setAside bat
 			f := setAside.of(m)
 			c.add(SetAside, f.failure.Reason)
 			if f.err != nil && !f.failure.Reason.isWaiting() {
-				c.addFailedAttempt(m, f.err, false)
+				c.lastError.Store(&attemptError{err: f.err, at: time.Now()})
 			}
 		case Duplicate:
 			handled++

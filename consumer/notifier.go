@@ -68,7 +68,7 @@ func (n *notifier) failed(ctx context.Context, res result) {
 	if !res.isUncounted() && (res.kind != resultFailed || res.isPostponed()) {
 		return
 	}
-	n.outcomes.addFailedAttempt(res.failedMessage, res.err, !res.isUncounted())
+	n.outcomes.addFailedAttempt(res)
 	if n.observer.Failed != nil {
 		n.observe(ctx, func() { n.observer.Failed(ctx, res.err) })
 	}

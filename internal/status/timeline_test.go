@@ -234,12 +234,16 @@ func TestIncidentsAreNamedWithinAMinuteAndDoNotFlap(t *testing.T) {
 		"every first attempt fails": {before: func(s *service) {
 			s.fails = func(*consumer.Message) error { return errors.New("status 500") }
 			s.send("payments", 1000, 0)
-		}, states: []string{"critical failure_ratio"}, text: "(100%); the latest error: status 500"},
+		}, states: []string{"critical failure_ratio", "critical worker_blocked"}, // this inbox cannot set messages aside
+			text: "(100%); the latest error: status 500"},
 		"one message waits while others succeed": {before: func(s *service) {
 			s.fails = func(m *consumer.Message) error {
 				return map[string]error{"1": errors.New("the account is locked")}[m.ID]
 			}
 		}, every: flow(2, 0), states: []string{"warning message_stuck", "critical message_stuck"}, text: "the account is locked"},
+		"the handler reports an outage for one message": {before: func(s *service) {
+			s.fails = func(m *consumer.Message) error { return map[string]error{"5": consumer.ErrOutage}[m.ID] }
+		}, every: flow(2, 0), states: []string{"warning message_stuck", "critical message_stuck"}, text: `message "5" has held up`},
 		"a crash every 20 s": {every: func(s *service, second int) {
 			if second%20 == 19 {
 				s.restart(true)
