@@ -105,10 +105,10 @@ func (j *subscriberJudge) hungHandlers() {
 	j.add(Critical, HandlerHung, text+j.others(len(hung)), "Check what it calls. `kill -QUIT` prints the stacks and ends the process.")
 }
 
-func isBlocked(w Worker) bool {
+func (j *subscriberJudge) isBlocked(w Worker) bool {
 	switch consumer.State(w.State) {
-	case consumer.Stalled:
-		return !isHung(w)
+	case consumer.Stalled: // unless another finding names the cause
+		return !isHung(w) && !j.Failing()
 	case consumer.Starting:
 		return w.Reason != "" && seconds(w.StateSeconds) >= grace
 	case consumer.Paused:
@@ -121,7 +121,7 @@ func (j *subscriberJudge) blockedWorkers() {
 	if j.waitingRewind() {
 		return
 	}
-	if blocked := filter(j.alive(), isBlocked); len(blocked) > 0 {
+	if blocked := filter(j.alive(), j.isBlocked); len(blocked) > 0 {
 		level := Warning
 		if len(blocked) == j.Running {
 			level = Critical
