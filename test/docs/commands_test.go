@@ -3,7 +3,6 @@
 package docs
 
 import (
-	"bytes"
 	"crypto/rand"
 	"os"
 	"os/exec"
@@ -12,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
@@ -21,10 +19,8 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 )
-
-// tryLimit limits a block of documented commands, including compilation.
-const tryLimit = 5 * time.Minute
 
 // The commands in the broker guides must work as written. They run in a copy of the checkout, where
 // "make services" adopts this test's servers and "make services-down" has nothing to stop.
@@ -38,6 +34,7 @@ func TestBrokerGuideCommands(t *testing.T) {
 	servers.RequireProgram(t, "make")
 	servers.RequireProgram(t, "psql")
 	checkout := copyCheckout(t)
+	shell{t, checkout}.compile("make bin/services; go list -export ./cmd/ackafter ./examples/...")
 	environment := []string{"AMQP_URL=" + amqpURL, "KAFKA_BROKERS=" + strings.Join(kafkatest.Brokers(t), ",")}
 
 	for _, try := range []struct {
@@ -105,61 +102,53 @@ type shell struct {
 	directory string
 }
 
+// script is a running block of commands.
 type script struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	output bytes.Buffer
-	done   chan struct{}
+	*subprocess.Process
+	t *testing.T
 }
 
 func (s shell) run(commands string, environment ...string) *script {
 	s.t.Helper()
-	c := &script{t: s.t, cmd: exec.Command(servers.RequireProgram(s.t, "bash"), "-e", "-o", "pipefail", "-c", commands), done: make(chan struct{})}
-	c.cmd.Dir = s.directory
+	cmd := exec.Command(servers.RequireProgram(s.t, "bash"), "-e", "-o", "pipefail", "-c", commands)
+	cmd.Dir = s.directory
+	cmd.Stdin = strings.NewReader("")
 	for _, v := range os.Environ() {
 		if name, _, _ := strings.Cut(v, "="); name != "DATABASE_URL" && name != "AMQP_URL" && name != "KAFKA_BROKERS" {
-			c.cmd.Env = append(c.cmd.Env, v)
+			cmd.Env = append(cmd.Env, v)
 		}
 	}
-	c.cmd.Env = append(c.cmd.Env, environment...)
-	c.cmd.Stdout, c.cmd.Stderr = &c.output, &c.output
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as a terminal does
-	require.NoError(s.t, c.cmd.Start())
-	go func() {
-		defer close(c.done)
-		_ = c.cmd.Wait() // checked through ProcessState
-	}()
-	s.t.Cleanup(func() {
-		c.signal(syscall.SIGKILL)
-		<-c.done
-	})
-	return c
+	cmd.Env = append(cmd.Env, environment...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as a terminal does
+	return &script{subprocess.Start(s.t, cmd), s.t}
+}
+
+// compile runs commands without a timeout, because an empty build cache can take minutes.
+func (s shell) compile(commands string, environment ...string) {
+	s.t.Helper()
+	c := s.run(commands, environment...)
+	<-c.Exited()
+	c.wait()
+}
+
+// build compiles the source of a program, and returns the program's path.
+func (s shell) build(source string) string {
+	s.t.Helper()
+	file := filepath.Join(s.t.TempDir(), "main.go")
+	require.NoError(s.t, os.WriteFile(file, []byte(source), 0o600))
+	return subprocess.Build(s.t, s.directory, file)
 }
 
 // interruptOnce sends SIGINT as soon as happened returns true.
 func (c *script) interruptOnce(happened func() bool) {
 	c.t.Helper()
-	for end := time.Now().Add(tryLimit); !happened(); {
-		require.True(c.t, time.Now().Before(end), "timed out")
-		select {
-		case <-c.done:
-			require.Fail(c.t, "the script exited early", c.output.String())
-		case <-time.After(200 * time.Millisecond): // each poll starts a PostgreSQL backend
-		}
-	}
-	c.signal(syscall.SIGINT)
+	c.Await("the effect of the commands", happened)
+	c.Signal(syscall.SIGINT)
 }
 
 // wait returns the output of commands that have succeeded.
 func (c *script) wait() string {
 	c.t.Helper()
-	select {
-	case <-c.done:
-	case <-time.After(tryLimit):
-		require.FailNow(c.t, "timed out")
-	}
-	require.Zero(c.t, c.cmd.ProcessState.ExitCode(), "%s", &c.output)
-	return c.output.String()
+	require.NoError(c.t, c.Wait())
+	return c.Output()
 }
-
-func (c *script) signal(s syscall.Signal) { _ = syscall.Kill(-c.cmd.Process.Pid, s) }

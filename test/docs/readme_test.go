@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"crypto/rand"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -62,10 +61,10 @@ func requireWorkerAppliesPaymentsOnce(t *testing.T, workerProgram string) {
 
 	// tools/check-install names a module outside the checkout, which has installed the library.
 	module := cmp.Or(os.Getenv("ACKAFTER_README_MODULE"), root)
-	start := func(program string) *script {
-		file := filepath.Join(t.TempDir(), "main.go")
-		require.NoError(t, os.WriteFile(file, []byte(strings.Replace(program, "payments", queue, 1)), 0o600))
-		return shell{t, module}.run(`go run "$FILE"`, "FILE="+file, "DATABASE_URL="+database, "AMQP_URL="+amqpURL)
+	start := func(source string) *script {
+		sh := shell{t, module}
+		program := sh.build(strings.Replace(source, "payments", queue, 1))
+		return sh.run(`exec "$PROGRAM"`, "PROGRAM="+program, "DATABASE_URL="+database, "AMQP_URL="+amqpURL)
 	}
 	done := func() bool {
 		return booked(t, database) && db.Int(t, "select count(*) from ackafter.processed_messages") == 3

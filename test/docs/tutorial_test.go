@@ -37,9 +37,9 @@ func TestTutorial(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "main.go"), program, 0o600))
 	run := func(commands string) *script {
-		return shell{t, root}.run(commands, "DIR="+dir, "DATABASE_URL="+database, "PATH="+dir+":"+os.Getenv("PATH"))
+		return shell{t, root}.run(commands, "DATABASE_URL="+database, "PATH="+dir+":"+os.Getenv("PATH"))
 	}
-	run(`go build -o "$DIR/billing" "$DIR/main.go"; go build -o "$DIR" ./cmd/ackafter`).wait()
+	shell{t, root}.compile(`go build -o "$DIR/billing" "$DIR/main.go"; go build -o "$DIR" ./cmd/ackafter`, "DIR="+dir)
 	failed := func() int { return db.Int(t, "select count(*) from ackafter.failed_messages") }
 
 	run(setUp).wait()
@@ -90,12 +90,8 @@ func TestTutorialWithABroker(t *testing.T) {
 		require.NoError(t, ch.Publish("", payments, false, false, amqp.Publishing{MessageId: "p-3", Body: []byte(`{"account":"alice","cents":50}`)}))
 	}
 	program := strings.NewReplacer(`"payments"`, strconv.Quote(payments), `"receipts"`, strconv.Quote(receipts)).Replace(finalTutorialProgram(t))
-	file := filepath.Join(t.TempDir(), "main.go")
-	require.NoError(t, os.WriteFile(file, []byte(program), 0o600))
-
 	sh := shell{t, root}
-	sh.run(`go build -o "$FILE.out" "$FILE"`, "FILE="+file).wait()
-	worker := sh.run(`exec "$FILE.out"`, "FILE="+file, "DATABASE_URL="+database, "AMQP_URL="+amqpURL)
+	worker := sh.run(`exec "$PROGRAM"`, "PROGRAM="+sh.build(program), "DATABASE_URL="+database, "AMQP_URL="+amqpURL)
 	worker.interruptOnce(func() bool {
 		published, err := ch.QueueDeclarePassive(receipts, true, false, false, false, nil)
 		require.NoError(t, err)
