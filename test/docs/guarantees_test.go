@@ -1,7 +1,9 @@
 package docs
 
 import (
+	"go/build/constraint"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,31 +12,58 @@ import (
 )
 
 // A test names the guarantees that it checks in the last line of its comment, as in "Guarantee: I1, E2."
+// A guarantee whose tests do not run in CI must name the command that runs them.
 func TestEveryGuaranteeHasATest(t *testing.T) {
 	t.Parallel()
-	stated := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^- \*\*([A-Z]\d+)\.\*\* `).FindAllStringSubmatch(page(t, "docs/guarantees.md"), -1) {
-		assert.False(t, stated[m[1]], "two guarantees are numbered %s", m[1])
-		stated[m[1]] = true
+	stated := map[string]string{}
+	for _, m := range regexp.MustCompile(`(?m)^- \*\*([A-Z]\d+)\.\*\* (.*(?:\n  .*)*)`).FindAllStringSubmatch(page(t, "docs/guarantees.md"), -1) {
+		assert.NotContains(t, stated, m[1], "two guarantees have the same number")
+		stated[m[1]] = m[2]
 	}
 	require.NotEmpty(t, stated)
 
-	tested := map[string]bool{}
-	comment := regexp.MustCompile(`(?m)^// Guarantee: (.*?)\.?\n(func Test.*\n)?(\ttestmain\.SkipUnlessFull)?`)
+	commands := map[string][]string{} // by guarantee
+	comment := regexp.MustCompile(`(?m)^// Guarantee: (.*?)\.?\n(func Test.*\n)?((?:\t.*\n)*)`)
 	for path, text := range files(t, "_test.go") {
 		for _, m := range comment.FindAllStringSubmatch(text, -1) {
 			assert.NotEmpty(t, m[2], "%s: the comment for %s must be directly above a test", path, m[1])
 			for id := range strings.SplitSeq(m[1], ", ") {
-				assert.True(t, stated[id], "%s names the guarantee %s, which docs/guarantees.md does not state", path, id)
-				if leftToFull := m[3] != ""; !leftToFull {
-					tested[id] = true
-				}
+				assert.NotEmpty(t, stated[id], "%s names the guarantee %s, which docs/guarantees.md does not state", path, id)
+				commands[id] = append(commands[id], commandThatRuns(t, text, m[3]))
 			}
 		}
 	}
-	for id := range stated {
-		assert.True(t, tested[id], "no test that make test runs has the comment \"Guarantee: %s.\"", id)
+	for id, text := range stated {
+		covered := slices.ContainsFunc(commands[id], func(command string) bool {
+			return command == ciCommand || strings.Contains(text, "`"+command+"`")
+		})
+		assert.True(t, covered, "%s needs a test that CI runs, or its text must name one of the commands that run its tests: %q", id, commands[id])
 	}
+}
+
+const ciCommand = "make test-all"
+
+// commandThatRuns returns the make command for a test with the given file and start of its body.
+func commandThatRuns(t *testing.T, file, body string) string {
+	if line, _, _ := strings.Cut(file, "\n"); constraint.IsGoBuild(line) {
+		expression, err := constraint.Parse(line)
+		require.NoError(t, err)
+		var missing string
+		runsInCI := expression.Eval(func(tag string) bool {
+			set := tag == "unix" || tag == "linux" || tag == "race"
+			if !set {
+				missing = tag
+			}
+			return set
+		})
+		if !runsInCI {
+			return "make test-" + missing
+		}
+	}
+	if strings.Contains("\n"+body, "\n\ttestmain.SkipUnlessFull") {
+		return "make test-full"
+	}
+	return ciCommand
 }
 
 func TestGuaranteesPageNamesNoTests(t *testing.T) {

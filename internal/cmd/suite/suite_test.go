@@ -118,7 +118,7 @@ func TestNamedPackagesAndTestsExist(t *testing.T) {
 	require.NoError(t, err)
 	jobs, err := listPackages(t.Context(), root, modules)
 	require.NoError(t, err)
-	for _, dir := range slices.Concat(alsoQuick[:2], heavy) {
+	for _, dir := range slices.Concat(alsoQuick, heavy, slow) {
 		require.True(t, slices.ContainsFunc(jobs, func(j job) bool { return j.dir == dir }), "%s has no tests", dir)
 	}
 
