@@ -4,7 +4,7 @@
 //	make mutants MUTANTS='ack|commit'
 //
 // Mutations are applied to a copy of the working tree. A mutant that does not compile is an error,
-// and so is a test that fails without the mutation too.
+// and so is a test that fails without the mutation too, or that fails with it only once.
 package main
 
 import (
@@ -30,6 +30,10 @@ const timeout = 4 * time.Minute
 
 // parallelism exceeds a small machine's CPU count because many mutants cause a test to wait.
 const parallelism = 3
+
+// repeatAttempts is how many runs a catch gets to repeat itself. A test may need an unlucky order of
+// events to expose a mutant.
+const repeatAttempts = 3
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -106,17 +110,23 @@ type mutant struct {
 	tests    string // as for go test -run
 }
 
-// try returns the name of the first test that fails with the mutation. It returns an error if there is
-// none, or if that test also fails without the mutation, as it would when a server is broken.
+// try returns the name of the first test that fails with the mutation. That test must pass without
+// the mutation and then fail with it again, so that a broken server or an intermittent test cannot
+// count as a catch.
 func (m mutant) try(ctx context.Context, tree string) (by string, err error) {
-	by, err = m.testMutated(ctx, tree)
+	by, err = m.testMutated(ctx, tree, m.tests)
 	if err != nil {
 		return "", err
 	}
 	if out, err := m.test(ctx, tree, m.narrowedTo(by)); err != nil {
 		return "", fmt.Errorf("the tests also fail without the mutation: %w: %.1000s", err, out)
 	}
-	return by, nil
+	for range repeatAttempts {
+		if _, err = m.testMutated(ctx, tree, m.narrowedTo(by)); err == nil {
+			return by, nil
+		}
+	}
+	return "", fmt.Errorf("%s failed only once: %w", by, err)
 }
 
 // narrowedTo returns a pattern for go test -run that repeats the failure, and as little else as possible.
@@ -127,8 +137,8 @@ func (m mutant) narrowedTo(failure string) string {
 	return "^" + failure + "$"
 }
 
-// testMutated applies the mutation, runs the tests, and restores the file.
-func (m mutant) testMutated(ctx context.Context, tree string) (by string, err error) {
+// testMutated applies the mutation, runs the tests that match pattern, and restores the file.
+func (m mutant) testMutated(ctx context.Context, tree, pattern string) (by string, err error) {
 	path := filepath.Join(tree, m.file)
 	code, err := os.ReadFile(path)
 	if err != nil {
@@ -149,7 +159,7 @@ func (m mutant) testMutated(ctx context.Context, tree string) (by string, err er
 			return "", err
 		}
 	}
-	return firstFailure(m.test(ctx, tree, m.tests))
+	return firstFailure(m.test(ctx, tree, pattern))
 }
 
 func compile(ctx context.Context, dir string) error {
