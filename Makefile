@@ -27,6 +27,7 @@ suite := bin/suite
 staticcheck := bin/staticcheck
 revive := bin/revive
 apidiff := bin/apidiff
+govulncheck := bin/govulncheck
 
 # make test-all also starts private servers. gcc is for the race detector, chromium for the
 # web UI and prometheus for the alert rules.
@@ -125,6 +126,10 @@ vet-cross: ## Run go vet for macOS and Windows, including the tests
 api: $(apidiff) ## Check that the exported API is compatible with the last release
 	tools/check-api $(CURDIR)/$(apidiff)
 
+.PHONY: vulncheck
+vulncheck: $(govulncheck) ## Check the published modules against the Go vulnerability database
+	for module in $$(cat tools/published-modules); do $(govulncheck) -C $$module ./... || failed=1; done; test -z "$$failed"
+
 .PHONY: check-versions
 check-versions: ## Build each published module against the library version it requires
 	tools/check-versions
@@ -143,7 +148,7 @@ services-down: $(services) ## Stop what "make services" started, and delete its 
 
 # "go run" would forward neither signals nor the exit code. The targets are phony
 # because go build tracks its own dependencies.
-.PHONY: $(services) $(bounded) $(suite) $(staticcheck) $(revive) $(apidiff)
+.PHONY: $(services) $(bounded) $(suite) $(staticcheck) $(revive) $(apidiff) $(govulncheck)
 $(services) $(bounded) $(suite):
 	@go build -o $@ ./internal/cmd/$(@F)
 
@@ -156,3 +161,6 @@ $(revive):
 
 $(apidiff):
 	@go build -modfile=tools/go.mod -o $@ golang.org/x/exp/cmd/apidiff
+
+$(govulncheck):
+	@go build -modfile=tools/go.mod -o $@ golang.org/x/vuln/cmd/govulncheck

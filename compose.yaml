@@ -4,11 +4,12 @@
 #     docker compose up --detach --wait
 #     docker compose port postgresql 5432
 #
+# POSTGRES_VERSION and RABBITMQ_VERSION select other images.
 # Ports are published on loopback only. Docker picks them, except for Kafka's.
 services:
   postgresql:
-    image: postgres:17
-    command: ["postgres", "-c", "max_connections=200"]
+    image: postgres:${POSTGRES_VERSION:-17}
+    command: ["postgres", "-c", "max_connections=500", "-c", "fsync=${ACKAFTER_FSYNC:-on}"]
     environment:
       POSTGRES_HOST_AUTH_METHOD: trust # on loopback, with nothing but test data
     ports: ["127.0.0.1:0:5432"]
@@ -19,7 +20,7 @@ services:
       retries: 60
 
   rabbitmq:
-    image: rabbitmq:4.1
+    image: rabbitmq:${RABBITMQ_VERSION:-4.1}
     ports: ["127.0.0.1:0:5672"]
     healthcheck:
       test: ["CMD", "rabbitmq-diagnostics", "--quiet", "check_port_connectivity"]
