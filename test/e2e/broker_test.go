@@ -11,10 +11,12 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // Guarantee: I7.
 func TestRabbitMQStoppedAndKilled(t *testing.T) {
+	testmain.SkipUnlessFull(t) // TestCrashMatrix kills a broker, and brokers/rabbitmq restarts one
 	t.Parallel()
 	s := privateRabbitMQ(t)
 	fx := newFixtureOn(t, pgtest.URL(t), s.URL())

@@ -16,18 +16,19 @@ import (
 // cell is one test of the crash matrix: a worker with its own fixture and a proxy for each server.
 type cell struct {
 	*fixture
-	row      crashRow
-	database *faultproxy.Proxy
-	broker   *faultproxy.Proxy
-	stalled  *faultproxy.Proxy // the proxy that the row stalls
-	config   workerConfig      // of the worker
-	worker   *worker
-	child    *child // replaces the in-process worker if it is to be killed
-	events   chan string
-	seen     map[string]bool
-	release  chan struct{}
-	runs     atomic.Int32 // handler calls for "m"
-	before   int32        // calls before the fault
+	row       crashRow
+	database  *faultproxy.Proxy
+	broker    *faultproxy.Proxy
+	stalled   *faultproxy.Proxy // the proxy that the row stalls
+	config    workerConfig      // of the worker
+	worker    *worker
+	child     *child // replaces the in-process worker if it is to be killed
+	events    chan string
+	seen      map[string]bool
+	release   chan struct{}
+	abandoned <-chan struct{} // closed when the column ends, even after a failure
+	runs      atomic.Int32    // handler calls for "m"
+	before    int32           // calls before the fault
 }
 
 // on hands the cell over to a subtest.
@@ -44,7 +45,10 @@ func (c *cell) at(p point, m *consumer.Message) {
 	default: // no receiver is left
 	}
 	if event == c.row.holdAt {
-		<-c.release
+		select {
+		case <-c.release:
+		case <-c.abandoned:
+		}
 	}
 }
 

@@ -36,7 +36,7 @@ func (s *cluster) newCell(row crashRow) *cell {
 		row.sends = []string{"m"}
 	}
 	c := &cell{fixture: newFixtureOn(s.t, s.databaseURL, s.amqpURL), row: row,
-		events: make(chan string, 1000), seen: map[string]bool{}, release: make(chan struct{})}
+		events: make(chan string, 1000), seen: map[string]bool{}, release: make(chan struct{}), abandoned: s.t.Context().Done()}
 	c.config = c.fixture.workerConfig()
 	c.config.Watch = c.at
 	c.config.Rabbit.Prefetch = row.prefetch

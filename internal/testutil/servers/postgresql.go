@@ -138,6 +138,9 @@ func (p *PostgreSQL) arguments() []string {
 		"logging_collector":       "off",
 		"timezone":                "UTC",
 		"log_timezone":            "UTC",
+		// A shutdown waits this long for a client that connects meanwhile and sends nothing, such as
+		// a stalled proxy. The default exceeds stopLimit.
+		"authentication_timeout": "15s",
 		// Benchmarks need durable commits. make test disables fsync, because killing a process
 		// does not lose its writes.
 		"fsync":              cmp.Or(os.Getenv("ACKAFTER_FSYNC"), "on"),
