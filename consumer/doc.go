@@ -75,16 +75,14 @@
 //
 // # Outages and contention
 //
-// Errors that the message did not cause use up no attempt. On [ErrOutage], the whole runner
-// pauses and probes with one message at a time (Config.Probe). On [ErrContention], the message
-// is retried within 250 ms. A commit of unknown outcome is resolved by claiming the message
-// again. [ErrPossibleOutage] counts as an attempt if other messages commit, and pauses the
-// runner if none does.
+// Errors that the message did not cause use up no attempt. While the database is unavailable, the whole
+// runner pauses and probes with one message at a time (Config.Probe). A handler's [ErrOutage] holds back
+// its key, and pauses the runner if no other message succeeds. On [ErrContention], the message is retried
+// within 250 ms. A commit of unknown outcome is resolved by claiming the message again.
+// [ErrPossibleOutage] counts as an attempt if other messages commit, and pauses the runner if none does.
 //
 // An attempt does count when a message that runs outside a batch meets contention more than
-// 20 times in a row, or loses its database connection more than 5 times in a row. It also counts
-// when the handler returns ErrOutage for one message more than 5 times, with a success for
-// another message before each.
+// 20 times in a row, or loses its database connection more than 5 times in a row.
 //
 // # Ordering
 //
