@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/heartbeat"
+	"github.com/ackafter/ackafter/internal/recovery"
 )
 
 // Each query skips through an index to its groups, and shares countBudget rows among them.
@@ -69,19 +71,37 @@ where topic not in (select topic from {schema}.pauses where subscriber_id = $1::
 const postponedSQL = `select head.message_id, b.message_id, b.failed_at
 from (select message_id, message_key, failed_at from {schema}.failed_messages
 	where subscriber_id = $1::text and reason = 'behind' order by failed_at limit 100) b,
-lateral (select message_id, reason from {schema}.failed_messages
+lateral (select message_id, reason, error from {schema}.failed_messages
 	where subscriber_id = $1::text and message_key is not null and sha256(message_key) = sha256(b.message_key) order by sequence limit 1) head
-where head.reason = 'waiting' order by b.failed_at limit 1`
+where head.reason = 'waiting' and not starts_with(head.error, $2::text) order by b.failed_at limit 1`
 
-// postponed reports a handler that may be waiting for a message that cannot arrive before it stops waiting.
+// dependencySQL finds the oldest message that waits for a dependency of its handler.
+const dependencySQL = `select message_id, error, failed_at
+from (select message_id, error, failed_at from {schema}.failed_messages
+	where subscriber_id = $1::text and reason = 'waiting' order by failed_at limit 1000) oldest
+where starts_with(error, $2::text) order by failed_at limit 1`
+
+// postponed reports a long wait for a dependency, and a handler that may be waiting for a message that
+// cannot arrive before it stops waiting.
 func (r *reader) postponed(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(r.subscribers)) {
-		if sub := r.subscribers[name]; sub.SetAside.Postponed.N == 0 || sub.SetAside.Blocked.N == 0 || sub.Paused() {
+		if sub := r.subscribers[name]; sub.SetAside.Postponed.N == 0 || sub.Paused() {
 			continue
 		}
-		var head, blocked string
+		var head, blocked, cause string
 		var since time.Time
-		err := r.each(ctx, postponedSQL, []any{name}, []any{&head, &blocked, &since}, func() {
+		args := []any{name, recovery.DependencyPrefix}
+		err := r.each(ctx, dependencySQL, args, []any{&head, &cause, &since}, func() {
+			r.status.add(Finding{
+				Level: limits{warning: heartbeat.MinWait}.level(r.status.At.Sub(since)), Code: KeyPostponed, Subscriber: name,
+				Text:   fmt.Sprintf("message %.100q has waited for a dependency for %s: %.300q", head, r.status.Age(since), strings.TrimPrefix(cause, recovery.DependencyPrefix)),
+				Advice: "The handler reports an outage. Restore that dependency, and the messages continue by themselves.",
+			})
+		})
+		if err != nil {
+			return err
+		}
+		err = r.each(ctx, postponedSQL, args, []any{&head, &blocked, &since}, func() {
 			r.status.add(Finding{
 				Level: limits{warning: heartbeat.MinWait}.level(r.status.At.Sub(since)), Code: KeyPostponed, Subscriber: name,
 				Text:   fmt.Sprintf("message %.100q is postponed, and %.100q with the same key has waited behind it for %s", head, blocked, r.status.Age(since)),
