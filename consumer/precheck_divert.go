@@ -96,11 +96,10 @@ func (w *worker[Tx]) divert(ctx context.Context, b *batch, ds diversions) {
 		switch {
 		case d.step == holdKey:
 			heldKeys[string(t.m.Key)] = d
-		case d.step == setAsideAlone && !w.policy.canSetAside():
-			_ = w.supervisor.failOn(t.m, d.err)
-			return
 		case d.step == setAsideAlone:
-			w.markRejected(t, d.reason, d.err)
+			if !w.reject(t, d.reason, d.err) {
+				return
+			}
 		case d.reason == ReasonBehind:
 			w.stream.keys.markBlocked(t.m.Key)
 		}

@@ -10,13 +10,10 @@ import (
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
-// worker takes batches from one stream's queue and processes them. Each worker goroutine
-// has its own copy; the components that it points to are shared.
-type worker[Tx any] struct {
+// components is what the workers and the retry pollers of a runner share.
+type components[Tx any] struct {
 	subscriber  string
-	inbox       Inbox[Tx]
-	failures    FailureInbox[Tx] // nil if inbox does not implement it
-	crashLimit  int
+	failures    FailureInbox[Tx] // nil if the inbox does not implement it
 	db          *dbAccess
 	executor    *executor[Tx]
 	policy      *retryPolicy
@@ -24,14 +21,20 @@ type worker[Tx any] struct {
 	codec       propertiesCodec
 	notifier    *notifier
 	overtakes   *overtakeDetector
-	missingIDs  *missingIDLimit
-	supervisor  *supervisor
 	pauses      *pauseSwitch
 	rate        *rateLimit
+	log         messageLog
+}
 
-	stream  *streamState
-	log     messageLog
-	session *workerSession[Tx] // nil between sessions
+// worker takes batches from one stream's queue and processes them. Each goroutine has its own copy.
+type worker[Tx any] struct {
+	components[Tx]
+	inbox      Inbox[Tx]
+	crashLimit int
+	missingIDs *missingIDLimit
+	supervisor *supervisor
+	stream     *streamState
+	session    *workerSession[Tx] // nil between sessions
 }
 
 // workerSession is a series of batches that share a permit and a database connection.

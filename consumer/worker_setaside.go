@@ -8,18 +8,13 @@ import (
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
-// reject schedules t to be set aside permanently without another attempt.
-func (w *worker[Tx]) reject(t *task, reason Reason, err error) {
+// reject makes setting t aside permanently its next step, and the caller requeues it. If that is not
+// possible, reject ends the run and returns false.
+func (w *worker[Tx]) reject(t *task, reason Reason, err error) bool {
 	if !w.policy.canSetAside() {
 		_ = w.supervisor.failOn(t.m, err)
-		return
+		return false
 	}
-	w.markRejected(t, reason, err)
-	w.stream.queue.RequeueAfter(t, 0)
-}
-
-// markRejected makes setting t aside its next step. The caller requeues it.
-func (w *worker[Tx]) markRejected(t *task, reason Reason, err error) {
 	m := *t.m
 	if reason == ReasonMismatch && !w.policy.deadLetter {
 		err = releaseReplayedCopy(&m, err)
@@ -36,6 +31,7 @@ func (w *worker[Tx]) markRejected(t *task, reason Reason, err error) {
 	}
 	t.failure = &f
 	t.err = err
+	return true
 }
 
 // setAside stores or publishes t.failure, then acknowledges the message. The caller must
@@ -90,6 +86,7 @@ func (w *worker[Tx]) store(ctx context.Context, t *task) Verdict {
 	switch {
 	case err == nil && verdict == Mismatch:
 		w.reject(t, ReasonMismatch, ErrMismatch)
+		w.stream.queue.RequeueAfter(t, 0)
 	case err == nil:
 		if verdict == Duplicate && t.commitUnknown { // the earlier commit succeeded
 			return SetAside

@@ -22,22 +22,21 @@ import (
 // [NewWithConfig] or [Open], and set it as consumer.Config.Inbox; the runner calls its methods.
 // It is safe for concurrent use by several runners.
 type Inbox struct {
-	pool            *pgxpool.Pool
-	budget          *pgtx.Budget
-	cfg             Config
-	sql             statements
-	placeholders    *strings.Replacer
-	cutoff          cutoffStatements
-	pendingReleases leaseList
-	duplicates      duplicateBuffer
-	layout          atomic.Pointer[layout.Layout] // set by Check
-	layoutGuard     layout.Guard
-	checkpoints     *checkpointtable.Table
-	timers          *checkpointtable.Gate
-	subscribers     sync.Map // subscriber name to *subscriberState
-	prepares        bool     // prepared statements outlive a transaction
-	canDefer        bool     // queued statements may be sent with the commit, which bypasses tracers
-	invalid         error    // returned by Validate
+	pool         *pgxpool.Pool
+	budget       *pgtx.Budget
+	cfg          Config
+	sql          statements
+	placeholders *strings.Replacer
+	cutoff       cutoffStatements
+	duplicates   duplicateBuffer
+	layout       atomic.Pointer[layout.Layout] // set by Check
+	layoutGuard  layout.Guard
+	checkpoints  *checkpointtable.Table
+	timers       *checkpointtable.Gate
+	subscribers  sync.Map // subscriber name to *subscriberState
+	prepares     bool     // prepared statements outlive a transaction
+	canDefer     bool     // queued statements may be sent with the commit, which bypasses tracers
+	invalid      error    // returned by Validate
 }
 
 var (
@@ -110,15 +109,17 @@ func OnNotice(conn *pgconn.PgConn, n *pgconn.Notice) { pgtx.OnNotice(conn, n) }
 // subscriberState is what an Inbox remembers about one subscriber between transactions.
 // It is safe for concurrent use.
 type subscriberState struct {
-	plan     retryPlan
-	sweeper  sweeper
-	sequence sequenceCheck
+	plan            retryPlan
+	sweeper         sweeper
+	sequence        sequenceCheck
+	pendingReleases sync.Map // its keys are message IDs; see flushReleases
 
 	exactHorizon atomic.Pointer[horizon.Exact] // set by Check
 
 	claimsReadCutoff atomic.Bool // set by the first call of DeletedBefore
 	cutoffReadable   atomic.Bool // the retention table existed and was readable when last checked
 	hasPositions     atomic.Bool // claims also look up position records
+	hasSystemColumns atomic.Bool // the last sweep found that failed_messages is no view or foreign table
 	failuresHidden   atomic.Bool // see checkRowSecurity
 }
 

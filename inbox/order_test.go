@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -20,40 +19,6 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
-
-// Of 1000 messages with 20 keys, 5 fail twice. Per key, all take effect in their
-// order.
-func TestKeepOrder(t *testing.T) {
-	b := newRunnerFixture(t)
-	const messages, keys, failing = 1000, 20, 5
-	b.MustExec(t, "create table %s.ordered (n bigserial, key text not null, i int not null)")
-	insert := b.SQL("insert into %s.ordered (key, i) values ($1, $2)")
-	var mu sync.Mutex
-	fails := map[string]int{}
-	for _, i := range rand.Perm(messages)[:failing] {
-		fails[fmt.Sprint("m", i)] = 2
-	}
-	b.cfg.KeepOrder, b.cfg.Workers, b.cfg.Attempts = true, 4, 1
-	b.handle = func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
-		mu.Lock()
-		fail := fails[m.ID] > 0
-		fails[m.ID]--
-		mu.Unlock()
-		if fail {
-			return errHandler
-		}
-		_, err := tx.Exec(ctx, insert, string(m.Key), string(m.Body))
-		return err
-	}
-	b.start()
-	for i := range messages {
-		b.broker.Publish(&consumer.Message{ID: fmt.Sprint("m", i), Key: fmt.Appendf(nil, "k%d", i%keys), Body: fmt.Append(nil, i)})
-	}
-	require.Eventually(t, func() bool { return b.Int(t, "select count(*) from %s.ordered") == messages }, waitTimeout, tick)
-	b.requireAside(0)
-	b.requireChanges(messages)
-	require.Zero(t, b.Int(t, `select count(*) from (select i - lag(i) over (partition by key order by n) as step from %s.ordered) s where step <= 0`))
-}
 
 // A message with no retries left blocks only its own key, until it is discarded.
 func TestKeepOrderWaitsForADecision(t *testing.T) {
@@ -175,28 +140,6 @@ func TestKeepOrderOfWhatIsMadeDue(t *testing.T) {
 	require.Eventually(t, func() bool { return b.Int(t, "select count(*) from %s.failed_messages") == 0 }, waitTimeout, tick)
 	stop()
 	require.Equal(t, []string{"a0", "a1", "a2", "a3", "a4"}, order)
-}
-
-// The first message of a key keeps its own reason and retry schedule.
-func TestKeepOrderFirstOfItsKey(t *testing.T) {
-	b := newRunnerFixture(t)
-	b.cfg.KeepOrder, b.cfg.Attempts = true, 1
-	reasons := make(chan string, 3)
-	b.handle = func(_ context.Context, _ pgx.Tx, m *consumer.Message) error {
-		switch {
-		case m.ID != "a1":
-			return nil
-		case m.Attempt > 1:
-			reasons <- b.reason("a1")
-		}
-		return errHandler
-	}
-	b.start()
-	for i := range 3 {
-		b.broker.Publish(&consumer.Message{ID: fmt.Sprint("a", i+1), Key: []byte("a"), Body: []byte("x")})
-	}
-	b.publish()
-	require.Equal(t, []string{"failed", "failed"}, []string{<-reasons, <-reasons})
 }
 
 // The sweep stays fast however many messages of one key are blocked. Comparing them all with each

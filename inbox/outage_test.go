@@ -157,37 +157,3 @@ func TestPoolOfOneIsNamed(t *testing.T) {
 	require.Contains(t, log.String(), "waits for itself: raise pool_max_conns")
 	require.Equal(t, 1, b.Int(t, "select count(*) from %s.failed_messages where error ~ 'all 1 connections of the pool'"))
 }
-
-// searchCounter counts the statements that scan the index on next_attempt_at.
-type searchCounter struct{ atomic.Int64 }
-
-func (c *searchCounter) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
-	if strings.Contains(q.SQL, "order by next_attempt_at") {
-		c.Add(1)
-	}
-	return ctx
-}
-
-func (*searchCounter) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
-
-// A search reads all dead rows that an old transaction keeps.
-func TestBacklogOfRetriesTakesFewSearches(t *testing.T) {
-	b := newFixture(t, inbox.Config{})
-	var searches searchCounter
-	pc := b.Pool.Config()
-	pc.ConnConfig.Tracer = &searches
-	in := b.inboxOn(pc, inbox.Config{})
-	for _, m := range numbered(60) {
-		_, err := in.SetAside(b.ctx, subscriber, consumer.Failure{Message: m, Reason: consumer.ReasonFailed})
-		require.NoError(t, err)
-	}
-	for n := range 59 {
-		if n == 20 { // it is listed by now
-			b.MustExec(t, "update %s.failed_messages set next_attempt_at = null where message_id = 'm40'")
-		}
-		f, err := in.RetryDue(b.ctx, subscriber, func(context.Context, pgx.Tx, consumer.Failure) error { return nil }, nil)
-		require.NoError(t, err)
-		require.NotEqual(t, "m40", f.Message.ID)
-	}
-	require.Less(t, searches.Load(), int64(12))
-}

@@ -83,7 +83,7 @@ func (s *retrySession) retry(ctx context.Context, apply applyFunc, failed failed
 	fs := b.failures()
 	for _, c := range b.chains {
 		if c.key != "" && (s.request.KeepOrder || b.leased) {
-			s.touched[c.key] = b.keyOf(c)
+			s.touched[c.key] = b.loaded[c.rows[0].id].Message.Key
 		}
 	}
 	s.request.Backlog = !b.leased
@@ -99,9 +99,6 @@ func (s *retrySession) retry(ctx context.Context, apply applyFunc, failed failed
 	}
 	s.plan.recordSuccess(b)
 	b.chains = slices.DeleteFunc(b.chains, (*chain).hasMore) // the session keeps those keys
-	for _, c := range b.chains {
-		s.request.Finished = append(s.request.Finished, b.keyOf(c))
-	}
 	if next != nil {
 		s.accept(ctx, next)
 	}
@@ -159,7 +156,7 @@ func (s *retrySession) commitBatch(ctx context.Context, b *retryBatch, done txgu
 		}
 	}
 	if s.mayBatch() && s.mayPipeline(done) && s.request.More() {
-		next = s.nextBatch(ctx)
+		next = s.nextBatch()
 	}
 	var addNext addFunc
 	switch {

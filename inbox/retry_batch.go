@@ -77,9 +77,6 @@ func (b *retryBatch) has(id, key string) bool {
 	return hex.EncodeToString(sum[:]) == key
 }
 
-// keyOf returns the key of c, whose rows are loaded.
-func (b *retryBatch) keyOf(c *chain) []byte { return b.loaded[c.rows[0].id].Message.Key }
-
 // failures returns the loaded messages in order.
 func (b *retryBatch) failures() (fs []consumer.Failure) {
 	for _, c := range b.chains {

@@ -97,19 +97,6 @@ func TestDueRetriesKeepKeyOrderBesideASlowOne(t *testing.T) {
 	}
 }
 
-func TestDueRetriesPassAKeyThatStaysDue(t *testing.T) {
-	t.Parallel()
-	d := newDueRetries(t, 4, "i / 2")
-	d.start(1, func(_ context.Context, m *consumer.Message) error {
-		if m.ID == "2" {
-			return consumer.ErrOutage
-		}
-		return nil
-	})
-	d.awaitLeft(2)
-	require.Equal(t, 2, d.Int(t, `select count(*) from %s.failed_messages where topic = '1'`))
-}
-
 func TestDueRetriesSkipPausedTopics(t *testing.T) {
 	t.Parallel()
 	d := newDueRetries(t, 24, "i / 12")

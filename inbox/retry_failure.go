@@ -38,7 +38,7 @@ func (s *retrySession) fail(ctx context.Context, b *retryBatch, fs []consumer.Fa
 		s.rollback(ctx)
 	} else if stored := s.store(ctx, f, d); stored != nil {
 		if b.leased {
-			s.in.pendingReleases.add(lease{s.subscriber, b.ids[0]})
+			s.state.pendingReleases.Store(b.ids[0], nil)
 		}
 		return stored
 	}
@@ -77,7 +77,7 @@ func (s *retrySession) store(ctx context.Context, f *consumer.Failure, d consume
 	case consumer.Stored:
 		err = s.updateMessage(ctx, f)
 	case consumer.Undone:
-		_, err = s.conn.Pooled.Exec(ctx, s.in.expand(releaseSQL), s.subscriber, f.Message.ID)
+		_, err = s.conn.Pooled.Exec(ctx, s.expand(releaseSQL), s.subscriber, f.Message.ID)
 	}
 	if errors.Is(err, errFinished) {
 		return err
@@ -96,7 +96,7 @@ func (s *retrySession) store(ctx context.Context, f *consumer.Failure, d consume
 }
 
 func (s *retrySession) updateMessage(ctx context.Context, f *consumer.Failure) error {
-	tag, err := s.conn.Pooled.Exec(ctx, s.in.expand(storeSQL), s.subscriber, f.Message.ID,
+	tag, err := s.conn.Pooled.Exec(ctx, s.expand(storeSQL), s.subscriber, f.Message.ID,
 		string(f.Reason), pgtext.Sanitize(f.Error), f.Attempts, retryIn(*f))
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (s *retrySession) wasStored(ctx context.Context, f *consumer.Failure) (stor
 	s.conn.Release()
 	err := s.connect(ctx)
 	if err == nil {
-		err = s.conn.Pooled.QueryRow(ctx, s.in.expand(isStoredSQL), s.subscriber, f.Message.ID, f.Attempts).Scan(&stored)
+		err = s.conn.Pooled.QueryRow(ctx, s.expand(isStoredSQL), s.subscriber, f.Message.ID, f.Attempts).Scan(&stored)
 	}
 	if err != nil || !stored {
 		s.conn.Discard(ctx) // the next attempt starts on a new connection
@@ -125,10 +125,10 @@ func (s *retrySession) wasStored(ctx context.Context, f *consumer.Failure) (stor
 }
 
 // rollbackHandler undoes the handler's work and leaves a transaction open. If possible that is the
-// original one, which holds the lock on the message.
+// original one, which holds the lock on the message. Either has the settings of useIndexesSQL.
 func (s *retrySession) rollbackHandler(ctx context.Context) error {
 	if s.conn.Held() && !s.pg().IsClosed() && s.pg().TxStatus() != 'I' {
-		if _, err := s.conn.Pooled.Exec(ctx, "rollback to savepoint "+s.savepoint); err != nil {
+		if _, err := s.conn.Pooled.Exec(ctx, "rollback to savepoint "+s.savepoint+"; set local jit = off"); err != nil {
 			s.rollback(ctx)
 		}
 	}
@@ -142,7 +142,7 @@ func (s *retrySession) rollbackHandler(ctx context.Context) error {
 		return nil
 	}
 	s.lockLost = !s.endedByHandler
-	_, err := s.conn.Pooled.Exec(ctx, s.in.expand(beginSQL+"; "+setTimeoutsSQL)+"; savepoint "+s.savepoint)
+	_, err := s.conn.Pooled.Exec(ctx, s.expand(beginSQL+"; "+searchSettingsSQL+"; "+setTimeoutsSQL)+"; savepoint "+s.savepoint)
 	return s.classifyClaimError(ctx, err)
 }
 
@@ -173,14 +173,14 @@ func (s *retrySession) deleteMessage(ctx context.Context, f *consumer.Failure) e
 func (s *retrySession) deleteRows(ctx context.Context, f *consumer.Failure) error {
 	var record pgconn.CommandTag
 	var left bool
-	message, err := s.conn.Pooled.Exec(ctx, s.in.expand(removeSQL), s.subscriber, f.Message.ID)
+	message, err := s.conn.Pooled.Exec(ctx, s.expand(removeSQL), s.subscriber, f.Message.ID)
 	if err == nil && message.RowsAffected() > 0 { // a separate statement, because the table may be distributed
-		record, err = s.conn.Pooled.Exec(ctx, s.in.expand(removeRecordSQL), s.subscriber, f.Message.ID)
+		record, err = s.conn.Pooled.Exec(ctx, s.expand(removeRecordSQL), s.subscriber, f.Message.ID)
 	}
 	messages := message.RowsAffected()
 	records := record.RowsAffected()
 	if err == nil {
-		err = s.conn.Pooled.QueryRow(ctx, s.in.expand(isLeasedSQL), s.subscriber, f.Message.ID).Scan(&left)
+		err = s.conn.Pooled.QueryRow(ctx, s.expand(isLeasedSQL), s.subscriber, f.Message.ID).Scan(&left)
 	}
 	if err == nil && (left || messages != records) {
 		return fmt.Errorf("%w: %w", consumer.ErrRefused, errNotDeleted)

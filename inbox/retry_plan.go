@@ -13,7 +13,7 @@ import (
 
 // plannedRow is a message of a retryPlan.
 type plannedRow struct {
-	id, topic  string
+	id         string
 	reason     consumer.Reason
 	size       int
 	needsLease bool
@@ -35,15 +35,6 @@ func (c *chain) remainder() *chain {
 	return &chain{key: c.key, rows: c.rows[c.taken:], continued: true}
 }
 
-// endAtPause drops the rows from the first one with a paused topic.
-func (c *chain) endAtPause(topics []string) {
-	for _, topic := range topics {
-		if i := slices.IndexFunc(c.rows, func(r plannedRow) bool { return r.topic == topic }); i >= 0 {
-			c.rows = c.rows[:i]
-		}
-	}
-}
-
 // searchResult builds chains from the rows of searchSQL.
 type searchResult struct {
 	chains []*chain
@@ -52,14 +43,14 @@ type searchResult struct {
 
 func (r *searchResult) addRow(values [][]byte) {
 	key := string(values[0])
-	row := plannedRow{id: string(values[1]), topic: string(values[2]), size: intOf(values[3]), reason: consumer.Reason(values[4])}
-	row.needsLease = isTrue(values[6])
+	row := plannedRow{id: string(values[1]), size: intOf(values[2]), reason: consumer.Reason(values[3])}
+	row.needsLease = isTrue(values[5])
 	row.mayFail = row.reason == consumer.ReasonWaiting
 	if key == "" || len(r.chains) == 0 || r.chains[len(r.chains)-1].key != key {
 		r.chains = append(r.chains, &chain{key: key})
 		r.ended = false
 	}
-	r.ended = r.ended || !isTrue(values[5])
+	r.ended = r.ended || !isTrue(values[4])
 	if !r.ended {
 		last := r.chains[len(r.chains)-1]
 		last.rows = append(last.rows, row)

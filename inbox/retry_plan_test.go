@@ -2,6 +2,8 @@ package inbox_test
 
 import (
 	"context"
+	"crypto/rand"
+	"math"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -94,4 +96,77 @@ func TestSecondBacklogIsNotSearchedThroughAnOperatorsIndex(t *testing.T) {
 		require.Len(t, drain.Batch, 100)
 	}
 	require.Less(t, b.otherScans-before, 30)
+}
+
+// pagesRead returns the pages of failed_messages and its indexes that the one connection has read.
+func (b *planFixture) pagesRead() (pages int) {
+	_, err := b.oneConnection.Process(b.ctx, "reader", []*consumer.Message{{ID: rand.Text()}}, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+		return tx.QueryRow(ctx, `select sum(pg_stat_get_xact_blocks_fetched(oid) + pg_stat_get_blocks_fetched(oid))
+			from (select $1::text::regclass::oid union select indexrelid from pg_index where indrelid = $1::text::regclass) r (oid)`,
+			b.Table("failed_messages")).Scan(&pages)
+	})
+	require.NoError(b.t, err)
+	return pages
+}
+
+// fewestPages returns the pages of the cheapest of several calls, because any one may include a sweep.
+func (b *planFixture) fewestPages(call func()) int {
+	fewest := math.MaxInt
+	for range 3 {
+		before := b.pagesRead()
+		call()
+		fewest = min(fewest, b.pagesRead()-before)
+	}
+	return fewest
+}
+
+func TestIdlePollPassesNoDeadRows(t *testing.T) {
+	b := newPlanFixture(t)
+	b.store(planBacklog, planBacklog)
+	b.MustExec(t, "alter table %s.failed_messages alter next_attempt_at type timestamptz using now() - interval '1 hour'") // leaves no dead rows
+	backup, err := b.BeginTx(b.ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, backup.Rollback(b.ctx)) }()
+	_, err = backup.Exec(b.ctx, "select 1")
+	require.NoError(t, err)
+	b.MustExec(t, "delete from %s.failed_messages")
+
+	ctx := recovery.WithDrain(t.Context(), &recovery.Drain[consumer.Failure]{More: func() bool { return false }, OnCount: func(int64) {}})
+	require.Less(t, b.fewestPages(func() { require.Nil(t, b.retry(ctx)) }), 10)
+}
+
+// A failed retry finds its row several times, whatever the statistics say.
+func TestSingleRetryReadsFewPages(t *testing.T) {
+	t.Parallel()
+	for name, before := range map[string]string{
+		"small table": "vacuum analyze %s.failed_messages",
+		"empty pages": "vacuum (analyze, truncate false) %s.failed_messages",
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newPlanFixture(t)
+			b.store(20*planBacklog, 20*planBacklog)
+			b.MustExec(t, "create table %s.saved as table %s.failed_messages")
+			fail := func() {
+				_, err := b.oneConnection.RetryDue(b.ctx, "billing", func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
+					func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Stored })
+				require.ErrorIs(t, err, errHandler)
+			}
+			b.MustExec(t, "delete from %s.failed_messages where message_id <> '0'")
+			b.MustExec(t, before)
+			for range 10 {
+				fail()
+			}
+			b.MustExec(t, "insert into %s.failed_messages overriding system value select * from %s.saved where message_id <> '0'")
+			require.Less(t, b.fewestPages(fail), 150)
+		})
+	}
+}
+
+func TestRetryThroughAView(t *testing.T) {
+	b := newRecoveryFixture(t, 10)
+	b.store(20, 2)
+	b.MustExec(t, "alter table %s.failed_messages rename to stored")
+	b.MustExec(t, "create view %s.failed_messages as table %s.stored")
+	b.start()
+	b.requireInOrder(20)
 }

@@ -76,6 +76,11 @@ func (s *retrySession) sweep(ctx context.Context) error {
 	// A scan passes every dead row that an old snapshot keeps, so it becomes rarer while nothing waits.
 	scans := began.Sub(w.scannedAt) >= min(began.Sub(w.busyAt)/2, maxScanInterval)
 	return s.inShortTransaction(ctx, func() error {
+		var isTable bool
+		if err := s.conn.Pooled.QueryRow(ctx, isTableSQL, s.in.expand("{failed}")).Scan(&isTable); err != nil {
+			return err
+		}
+		s.state.hasSystemColumns.Store(isTable)
 		if err := s.detectPositions(ctx); err != nil {
 			return err
 		}
@@ -95,7 +100,7 @@ func (s *retrySession) scan(ctx context.Context, w *sweeper) error {
 	s.plan.searching.Lock()
 	s.plan.floor = nil
 	s.plan.searching.Unlock()
-	if _, err := s.conn.Pooled.Exec(ctx, s.in.expand(sweepSQL), s.subscriber); err != nil || s.request.OnCount == nil {
+	if _, err := s.conn.Pooled.Exec(ctx, s.expand(sweepSQL), s.subscriber); err != nil || s.request.OnCount == nil {
 		return err
 	}
 	var count int64

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -69,7 +68,7 @@ func (s *retrySession) waitsForReplay(ctx context.Context) (bool, error) {
 
 // takeNext tries to take the next messages of the plan. Loading a leased message has its own timeout.
 func (s *retrySession) takeNext(ctx, limited context.Context) error {
-	b := s.nextBatch(ctx)
+	b := s.nextBatch()
 	switch {
 	case b == nil:
 		return nil
@@ -99,8 +98,8 @@ func (s *retrySession) search(ctx context.Context) error {
 	began := time.Now()
 	var anyDue bool
 	p := pipeline.New()
-	p.Add(s.in.expand(searchSettingsSQL))
-	p.Add(s.in.expand(pollSQL), s.subscriber, s.plan.floor).OnRow = func(values [][]byte) {
+	p.Add(s.expand(searchSettingsSQL))
+	p.Add(s.expand(pollSQL), s.subscriber, s.plan.floor).OnRow = func(values [][]byte) {
 		anyDue = isTrue(values[0])
 		if s.request.More != nil { // only a runner polls often enough to need a floor
 			s.plan.floor = slices.Clone(values[1])
@@ -111,14 +110,10 @@ func (s *retrySession) search(ctx context.Context) error {
 	}
 	var found searchResult
 	if anyDue {
-		sql := searchSQL
-		if s.request.More == nil || !s.hasSystemColumns() {
-			sql = strings.NewReplacer("{xmax}", "'0'::xid", "{xmin}", "'0'::xid").Replace(sql)
-		}
 		reserved, trusted := s.plan.exclusions()
 		p = pipeline.New()
-		p.Add(s.in.expand(searchSettingsSQL))
-		query := p.Add(s.in.expand(sql), s.subscriber, s.plan.floor, pausedTopics(ctx), reserved, trusted, strconv.FormatBool(s.request.KeepOrder))
+		p.Add(s.expand(searchSettingsSQL))
+		query := p.Add(s.expand(searchSQL), s.subscriber, s.plan.floor, pausedTopics(ctx), reserved, trusted, strconv.FormatBool(s.request.KeepOrder))
 		query.Unprepared = true // the best plan depends on the size of the table
 		query.OnRow = found.addRow
 		if err := s.send(ctx, p); err != nil {
@@ -138,16 +133,13 @@ func pausedTopics(ctx context.Context) []string {
 	return topics
 }
 
-// hasSystemColumns is false if the tables are views or foreign tables.
-func (s *retrySession) hasSystemColumns() bool { return !s.layout.Remote || s.layout.Citus }
-
 // mayBatch reports whether the session may take messages without a lease.
 func (s *retrySession) mayBatch() bool {
-	return s.request.Limit > 0 && s.request.Next == nil && s.hasSystemColumns() && s.plan.backlogLikely()
+	return s.request.Limit > 0 && s.request.Next == nil && s.state.hasSystemColumns.Load() && s.plan.backlogLikely()
 }
 
 // nextBatch selects messages from the session's own chains and then from the plan. It returns nil if there are none.
-func (s *retrySession) nextBatch(ctx context.Context) *retryBatch {
+func (s *retrySession) nextBatch() *retryBatch {
 	b := &retryBatch{limit: s.request.Limit, leased: !s.mayBatch(), loaded: map[string]consumer.Failure{}}
 	switch pollers := s.request.Pollers; {
 	case b.leased, s.request.Inbox != any(s.in):
@@ -159,16 +151,12 @@ func (s *retrySession) nextBatch(ctx context.Context) *retryBatch {
 	if s.request.OnePerKey {
 		b.keyLimit = 1
 	}
-	paused := pausedTopics(ctx)
 	for !b.full() {
 		c := s.nextChain()
 		if c == nil {
 			break
 		}
-		c.endAtPause(paused)
-		if len(c.rows) == 0 {
-			s.plan.release(c)
-		} else if !b.take(c) {
+		if !b.take(c) {
 			s.rest = append(s.rest, c)
 			break
 		}

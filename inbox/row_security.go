@@ -72,12 +72,5 @@ func (s *session) recheckRowSecurity(ctx context.Context) error {
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
-	if _, err := s.conn.Pooled.Exec(ctx, s.in.sql.begin); err != nil {
-		return err
-	}
-	if err := s.checkRowSecurity(ctx); err != nil {
-		return err
-	}
-	_, err := s.conn.Pooled.Exec(ctx, "rollback")
-	return err
+	return s.inShortTransaction(ctx, func() error { return s.checkRowSecurity(ctx) })
 }

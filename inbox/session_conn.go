@@ -82,6 +82,36 @@ func (s *session) rollback(ctx context.Context) {
 	s.conn.Rollback(ctx)
 }
 
+// inShortTransaction is withShortLockTimeout followed by a commit.
+func (s *session) inShortTransaction(ctx context.Context, f func() error) error {
+	if err := s.withShortLockTimeout(ctx, f); err != nil {
+		return err
+	}
+	_, err := s.conn.Pooled.Exec(ctx, "commit")
+	return err
+}
+
+// withShortLockTimeout runs f in a transaction that it leaves open, and retries after a lock timeout.
+// SKIP LOCKED can wait for a row that is concurrently updated and locked again, here for as long as
+// another worker's handler runs. The next try skips that row.
+func (s *session) withShortLockTimeout(ctx context.Context, f func() error) error {
+	for tries := 1; ; tries++ {
+		_, err := s.conn.Pooled.Exec(ctx, s.in.expand(beginShortSQL))
+		if err == nil {
+			err = f()
+		}
+		if !pgerr.Is(err, pgerr.LockNotAvailable) || ctx.Err() != nil || tries == 5 {
+			return err
+		}
+		s.rollback(ctx)
+		if !s.conn.Held() {
+			return errLost
+		}
+	}
+}
+
+var errLost = errors.New("the connection was lost")
+
 // nameResolutionSQL returns the settings that determine which tables a statement can find and use.
 const nameResolutionSQL = "pg_catalog.concat('role ', current_user, ', search_path ', pg_catalog.current_setting('search_path'))"
 

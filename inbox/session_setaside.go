@@ -198,7 +198,7 @@ func (s *session) unblockNext(ctx context.Context, keys ...[]byte) {
 	s.addResetEncoding(p)
 	s.addResetRole(p)
 	p.Add(useIndexesSQL)
-	p.Add(s.in.expand(unblockSQL), s.subscriber, keys).Unprepared = true // see prepareEarly
+	p.Add(s.expand(unblockSQL), s.subscriber, keys).Unprepared = true // see prepareEarly
 	_ = s.send(ctx, p)
 }
 

@@ -41,9 +41,7 @@ func placeholders(cfg Config) *strings.Replacer {
 		"{lock of message_key}", lockOf("message_key"),
 		"{lock of $2}", lockOf("$2::bytea"),
 		"{max key locks}", strconv.Itoa(maxKeyLocks),
-		"{dependency prefix}", pgtext.Literal(recovery.DependencyPrefix),
-		"{xmax}", "xmax",
-		"{xmin}", "xmin")
+		"{dependency prefix}", pgtext.Literal(recovery.DependencyPrefix))
 }
 
 // statements has the SQL of every transaction with its placeholders replaced. Inbox.expand replaces them in the rest.
@@ -63,6 +61,19 @@ func newStatements(r *strings.Replacer) statements {
 }
 
 func (in *Inbox) expand(sql string) string { return in.placeholders.Replace(sql) }
+
+// expand is Inbox.expand for statements that use the system columns of failed_messages if it has any.
+func (s *session) expand(sql string) string {
+	if s.state.hasSystemColumns.Load() {
+		return s.in.expand(withSystemColumns.Replace(sql))
+	}
+	return s.in.expand(withoutSystemColumns.Replace(sql))
+}
+
+var (
+	withSystemColumns    = strings.NewReplacer("{the row}", byCTID, "{row address}", "ctid", "{xmax}", "xmax", "{xmin}", "xmin")
+	withoutSystemColumns = strings.NewReplacer("{the row}", byID, "{row address}", "message_id", "{xmax}", "'0'::xid", "{xmin}", "'0'::xid")
+)
 
 const (
 	// batchLockTimeout is short because batches can deadlock, which PostgreSQL by default detects only

@@ -41,27 +41,30 @@ const (
 	awaitExclusiveSQL = `select pg_catalog.pg_advisory_xact_lock({lock of $2})::text`
 )
 
-// unblockSQL makes the heads of the keys $2 due if they only wait for a predecessor. It uses arrays
-// because, without table statistics, the server would evaluate an IN subquery for every row.
-const unblockSQL = `update {failed} set next_attempt_at = now()
-where subscriber_id = $1::text and message_id = any (array(select message_id from {failed}
-	where subscriber_id = $1::text and next_attempt_at is null and message_id = any (array(
-		select message_id from unnest($2::bytea[]) given (k), ` + headOfKey + `
-		where reason = 'behind'))
-	for no key update skip locked))`
+// unblockSQL makes the heads of the keys $2 due if they only wait for a predecessor.
+const unblockSQL = `with unblocked as materialized (
+	select message_id as id from unnest($2::bytea[]) given (k), ` + headOfKey + `
+	where reason = 'behind')
+` + makeUnblockedDue
 
 // sweepSQL is unblockSQL for all keys. It reads two rows per key, however many the key has: heads finds
-// the first row that is behind, with one index lookup per key, and the update checks that it is the head.
+// the first row that is behind, with one index lookup per key, and unblocked checks that none precedes it.
 const sweepSQL = `with recursive heads as (
 	(` + behindRows + ` order by sha256(message_key), sequence limit 1)
 	union all
 	select next.* from heads, lateral (` + behindRows + ` and sha256(message_key) > heads.key
-		order by sha256(message_key), sequence limit 1) next)
-update {failed} set next_attempt_at = now()
-where (subscriber_id, message_id) in (select subscriber_id, message_id from {failed}
-	where subscriber_id = $1::text and next_attempt_at is null and message_id = any (array(select message_id from heads
-		where sequence = (select min(sequence) from {failed} where subscriber_id = $1::text and sha256(message_key) = heads.key)))
-	for no key update skip locked)`
+		order by sha256(message_key), sequence limit 1) next),
+unblocked as materialized (
+	select message_id as id from heads where sequence = (select sequence from {failed}
+		where subscriber_id = $1::text and sha256(message_key) = heads.key order by sequence limit 1))
+` + makeUnblockedDue
+
+// makeUnblockedDue finds its rows like takeSQL.
+const makeUnblockedDue = `update {failed} set next_attempt_at = now()
+where {row address} = any (array(select r.{row address} from unblocked, lateral (select {row address} from {failed}
+	where subscriber_id = $1::text and message_id between id and id and next_attempt_at is null
+	order by message_id for no key update skip locked) r))
+and nullif(subscriber_id = $1::text and message_id in (select id from unblocked), false) is not null`
 
 const behindRows = `select sha256(message_key) as key, message_id, sequence from {failed} where subscriber_id = $1::text and reason = 'behind'`
 

@@ -44,7 +44,9 @@ const (
 const hasPropertiesSQL = `select exists (select from pg_catalog.pg_attribute
 	where attrelid = pg_catalog.to_regclass($1::text) and attname = 'properties')`
 
-// searchSettingsSQL precedes pollSQL and searchSQL; see useIndexesSQL.
+const isTableSQL = `select relkind in ('r', 'p') from pg_catalog.pg_class where oid = $1::text::regclass`
+
+// searchSettingsSQL is for transactions in which no handler runs; see useIndexesSQL.
 const searchSettingsSQL = useIndexesSQL + `, pg_catalog.set_config('enable_bitmapscan', 'off', true),
 	pg_catalog.set_config('jit', 'off', true), pg_catalog.set_config('lock_timeout', '{short timeout}', true)`
 
@@ -80,11 +82,11 @@ keys as materialized (
 	select key, k, min(next_attempt_at) as since, min(sequence) as first,
 		$6::text::bool and (select ` + draining + ` from {failed} f where ` + ofKey + ` order by sequence limit 1) as whole
 	from due where key <> '' group by key, k)
-select key, message_id, topic, size, reason, ready, needs_lease from (
-	select next_attempt_at as since, sequence as first, key, message_id, topic, size, reason, sequence, ready, needs_lease
+select key, message_id, size, reason, ready, needs_lease from (
+	select next_attempt_at as since, sequence as first, key, message_id, size, reason, sequence, ready, needs_lease
 	from due where key = ''
 	union all
-	select since, first, key, message_id, topic, size, reason, sequence, ready, needs_lease or ($6::text::bool and not whole)
+	select since, first, key, message_id, size, reason, sequence, ready, needs_lease or ($6::text::bool and not whole)
 	from keys, lateral (select ` + listedColumns + ` from {failed} f
 		where ` + ofKey + ` and (whole or (` + unpaused + ` and ` + dueOrLeased + ` and ` + inTurn + `))
 		order by sequence limit (select least(1000, 16000 / greatest(count(*), 1)) from keys)) chain
@@ -96,7 +98,7 @@ const (
 		from {failed} f where ` + dueSince + `
 		and nullif(` + unpaused + ` and ` + keyHash + ` <> all ($4::text[]) and not ` + inBatch + ` and ` + inTurn + `, false) is not null`
 
-	listedColumns = `message_id, topic, coalesce(octet_length(body), 0) as size, reason, sequence,
+	listedColumns = `message_id, coalesce(octet_length(body), 0) as size, reason, sequence,
 		` + runnable + ` and ` + unpaused + ` and not ` + inBatch + ` as ready,
 		unfinished > 0 or ` + touched + ` or starts_with(message_id, '` + unidentifiedPrefix + `')
 			or coalesce(octet_length(body), 0) > 1048576 or (reason = 'behind' and not $6::text::bool) as needs_lease`
@@ -127,27 +129,32 @@ select ` + messageColumns + ` from f`
 
 // beginShortSQL also has each statement planned for the table's current size. failed_messages is usually
 // empty, and a plan that was cached then would take quadratic time on a sudden backlog.
-const beginShortSQL = `begin isolation level read committed read write; set local lock_timeout = {short timeout}; ` +
-	`set local plan_cache_mode = force_custom_plan`
+const beginShortSQL = `begin isolation level read committed read write; set local plan_cache_mode = force_custom_plan; ` + searchSettingsSQL
 
-const byID = `subscriber_id = $1::text and message_id = $2::text`
+// These conditions select the row $2. With outdated statistics, byID may use an index that reads all rows of
+// the subscriber. Together with useIndexesSQL, the other two can only use the primary key, as in takeSQL.
+const (
+	byID      = `subscriber_id = $1::text and message_id = $2::text`
+	inIDRange = `subscriber_id = $1::text and message_id between $2::text and $2::text`
+	byCTID    = `ctid = (select ctid from {failed} where ` + inIDRange + ` order by message_id) and nullif(` + byID + `, false) is not null`
+)
 
 // leaseSQL leases the row $2 for the interval $4, unless an earlier row of its key is due or leased. A postponed
 // row does not count as earlier, because it may be waiting for a later one. $3 has the paused topics.
 const leaseSQL = `update {failed} set unfinished = unfinished + 1, next_attempt_at = now() + $4::interval
-where (subscriber_id, message_id) = (select subscriber_id, message_id
-	from (select message_key as k, sequence as own from {failed} where ` + byID + `) leased, {failed} f
-	where ` + byID + ` and ` + runnable + ` and ` + inTurn + `
-	and (select true from {failed} f where ` + ofKey + ` and octet_length(k) > 0 and sequence < own
+where {the row} and (select true from {failed} f
+	where ` + inIDRange + ` and ` + runnable + ` and ` + inTurn + `
+	and (select true from (select f.message_key, f.sequence) leased (k, own), {failed} f
+		where ` + ofKey + ` and octet_length(k) > 0 and sequence < own
 		and reason not in ('behind', 'waiting') and ` + unpaused + ` and ` + dueOrLeased + ` order by sequence limit 1) is null
-	for update of f skip locked)`
+	order by message_id for update skip locked)`
 
 // lockSQL locks and returns the leased row $2, followed by its crashes, whether it is behind another
 // row, and the transaction ID.
 const lockSQL = `select ` + messageColumns + `,
 	unfinished - 1, not ` + firstOfKey + `, pg_current_xact_id()::text
-from {failed} f where ` + byID + `
-for update`
+from {failed} f where ` + inIDRange + `
+order by message_id for update`
 
 // storeSQL ends a lease with the reason $3, the error $4, the attempts $5 and the delay $6. When a
 // message has only waited so far, and now leaves that state, its age starts again.
@@ -157,23 +164,21 @@ set reason = $3::text, error = $4::text, attempts = $5::int, unfinished = 0,
 	failed_at = case when (reason = 'behind' and $3::text <> 'behind')
 		or (attempts = 0 and starts_with(error, {dependency prefix}) and not starts_with($4::text, {dependency prefix}))
 		then now() else failed_at end
-where ` + byID
+where {the row}`
 
 // These statements are about the row $2.
 const (
 	// isStoredSQL reports whether storeSQL was committed with the attempts $3.
 	isStoredSQL = `select exists (select from {failed} where ` + byID + ` and attempts = $3::int and unfinished = 0)`
-	isLeasedSQL = `select exists (select from {failed} where ` + byID + ` and unfinished > 0)`
+	isLeasedSQL = `select exists (select from {failed} where {the row} and unfinished > 0)`
 
 	// releaseSQL undoes a lease. releaseUnlockedSQL skips a locked row.
-	releaseSQL         = `update {failed} set unfinished = unfinished - 1, next_attempt_at = now() where ` + byID + ` and unfinished > 0`
-	releaseUnlockedSQL = `update {failed} set unfinished = unfinished - 1, next_attempt_at = now()
-where (subscriber_id, message_id) = (select subscriber_id, message_id from {failed}
-	where ` + byID + ` and unfinished > 0 for update skip locked)`
+	releaseSQL         = `update {failed} set unfinished = unfinished - 1, next_attempt_at = now() where {the row} and unfinished > 0`
+	releaseUnlockedSQL = releaseSQL + ` and (select true from {failed} where {the row} for update skip locked)`
 
 	storeStackSQL   = `update {failed} set stack = $3::text where ` + byID
-	removeSQL       = `delete from {failed} where ` + byID
-	removeBehindSQL = removeSQL + ` and reason = 'behind'`
+	removeSQL       = `delete from {failed} where {the row}`
+	removeBehindSQL = `delete from {failed} where ` + byID + ` and reason = 'behind'`
 	removeRecordSQL = `delete from {processed} where ` + byID
 )
 

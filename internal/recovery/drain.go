@@ -34,23 +34,16 @@ type Drain[F any] struct {
 	// The runner sets it when RetryDue calls failed.
 	Blamed string
 
-	// The inbox sets these fields.
+	// The inbox sets these fields in each call.
 
-	Taken[F]
-	// Next is an open transaction with the messages of the next call, or nil. The poller must make
-	// that call or close it.
-	Next interface{ Close(context.Context) }
-}
-
-// Taken describes the messages of one call of RetryDue.
-type Taken[F any] struct {
 	// Backlog reports that the call took its messages from a backlog.
 	Backlog bool
 	// Batch has the call's messages in order if there are several. RetryDue calls apply only with the
 	// first, and the runner handles all. If that fails, they stay unchanged and are retried separately.
 	Batch []F
-	// Finished lists keys of which the backlog has no further message, as far as the inbox knows.
-	Finished [][]byte
+	// Next is an open transaction with the messages of the next call, or nil. The poller must make
+	// that call or close it.
+	Next interface{ Close(context.Context) }
 }
 
 // BlockedKey describes the first stored message of a key, behind which others wait.

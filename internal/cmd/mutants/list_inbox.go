@@ -112,5 +112,5 @@ var inboxMutants = []mutant{
 	{"SNS: a message recorded under its ID from SQS runs again", "inbox/session_claim.go",
 		"\t\ts.addSQSClaims(p, c)\n", "", "./inbox", "EitherID"},
 	{"inbox: a drain finds its IDs through any index", "inbox/sql_retry.go",
-		"order by message_id for update", "for update", "./inbox", "SecondBacklog"},
+		"order by message_id for update skip locked) r", "for update skip locked) r", "./inbox", "SecondBacklog"},
 }
