@@ -184,30 +184,6 @@ func TestSlowConsumersDoNotStarveAnother(t *testing.T) {
 	}
 }
 
-func TestKeepChangesInOneDeployment(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t)
-	recordedDays := func() int {
-		return f.Int(t, "select coalesce(max(extract(epoch from keep)) / 86400, 0)::int from %s.retention where kind = 'processed'")
-	}
-	for _, days := range []int{30, 7, 60} {
-		f.cfg.Keep = time.Duration(days) * day
-		app := f.open()
-		app.Consume(f.consumer("billing", memory.New()))
-		stop := f.start(app)
-		f.eventually(func() bool { return recordedDays() == days })
-		require.NoError(t, stop())
-	}
-
-	f.cfg.Keep = day
-	other := f.open()
-	other.Consume(f.consumer("mail", memory.New()))
-	stop := f.start(other)
-	f.eventually(func() bool { return f.log.count("another subscriber needs them") == 1 })
-	require.NoError(t, stop())
-	require.Equal(t, 60, recordedDays())
-}
-
 func TestOpenWaitsForTheDatabaseAndIsAliveMeanwhile(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -14,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
 	"github.com/ackafter/ackafter/internal/validate"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/operation"
@@ -45,6 +47,10 @@ type Config struct {
 	// Keep is how long deduplication records are kept. Choose more than the longest time after which
 	// a message can be delivered again, such as the retention of a topic. An older copy is set aside
 	// for an operator, provided that it has a timestamp. [retention.Forever] keeps all records.
+	//
+	// It applies to the app's consumers and publishers, and to the names in Retention.Subscribers. The
+	// records of other subscribers in the schema follow their own periods, or are kept. Steps are kept at
+	// least as long.
 	Keep time.Duration
 
 	// Schema holds the library's tables. Empty means [migrations.DefaultSchema].
@@ -179,6 +185,9 @@ func (c Config) forInbox() inbox.Config {
 
 func (c Config) forSteps() steps.Config {
 	cfg := c.Steps
+	if cfg.Retention >= 0 { // steps.New rejects the others
+		cfg.Retention = max(cmp.Or(cfg.Retention, steprow.DefaultRetention), c.Keep)
+	}
 	cfg.Schema = c.Schema
 	cfg.Logger = cmp.Or(cfg.Logger, c.Logger)
 	cfg.Observer = c.observer(cfg.Observer)
@@ -190,6 +199,7 @@ func (c Config) forRetention(pool *pgxpool.Pool) retention.Config {
 	cfg.Pool = cmp.Or(cfg.Pool, pool)
 	cfg.Schema = c.Schema
 	cfg.Keep = c.Keep
+	cfg.Subscribers = slices.Clip(cfg.Subscribers)
 	cfg.Logger = cmp.Or(cfg.Logger, c.Logger)
 	cfg.Observer = c.observer(cfg.Observer)
 	return cfg
@@ -217,7 +227,7 @@ func (c Config) observer(own operation.Observer) operation.Observer {
 }
 
 // horizon is the age up to which consumers need their records. It is just below Keep, so that no
-// cleaner on the schema can start with a shorter period.
+// cleaner of an earlier release can start with a shorter period.
 func (c Config) horizon() time.Duration { return c.Keep - min(c.Keep/10, time.Second) }
 
 // partStopWithin is the shutdown timeout of one part. It leaves the app time to return the part's error.

@@ -55,7 +55,6 @@ type wiring struct {
 
 	runnables []consumer.Runnable
 	probed    []healthReporter
-	runners   []healthReporter
 	stops     []func()    // from Telemetry
 	settings  []slog.Attr // of each part, for the startup line
 }
@@ -103,7 +102,13 @@ func (w *wiring) build(ctx context.Context, r registrations) error {
 	for _, component := range r.components {
 		w.add(fmt.Sprintf("%T", component), component)
 	}
-	w.runnables = append(w.runnables, cleaner{w.cfg.forRetention(w.conns.pool), w.runners}, newWatch(w.cfg, w.conns.pool, consumers, publishers))
+	cleaner, err := newCleaner(w.cfg, w.conns.pool, consumers, publishers)
+	if err != nil {
+		return err
+	}
+	// A neighbor's cleaner accepts the horizons that the runners record only if it finds their periods.
+	r.checks = append(slices.Clip(r.checks), cleaner.Record)
+	w.runnables = append(w.runnables, cleaner, newWatch(w.cfg, w.conns.pool, consumers, publishers))
 
 	for _, check := range r.checks {
 		if err := w.admin.awaitDatabase(ctx, withTimeout(check)); err != nil {
@@ -220,7 +225,6 @@ func (w *wiring) addRunner(cfg consumer.Config[pgx.Tx]) (err error) {
 		return err
 	}
 	w.add(name, runner)
-	w.runners = append(w.runners, runner)
 	w.settings = append(w.settings, slog.Group("consumer."+cfg.Subscriber,
 		"workers", max(cfg.Workers, 1),
 		"max_batch", max(cfg.MaxBatch, 1),

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 )
@@ -36,7 +37,7 @@ func (in *Inbox) DeletedBefore(ctx context.Context, tx pgx.Tx) (time.Time, error
 	return cutoff, err
 }
 
-// readCutoff returns the time up to which records of any subscriber were deleted.
+// readCutoff returns the time up to which records of the subscriber may have been deleted.
 func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Attempt) (time.Time, error) {
 	if attempt.DeletedBefore != nil { // the claim has read it
 		return *attempt.DeletedBefore, nil
@@ -53,7 +54,7 @@ func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Atte
 	}
 	var micros int64
 	var trusted bool
-	if err := tx.QueryRow(ctx, in.cutoff.read.SQL).Scan(&trusted, &micros); err != nil {
+	if err := tx.QueryRow(ctx, in.cutoff.read, attempt.Subscriber).Scan(&trusted, &micros); err != nil {
 		return time.Time{}, err
 	}
 	if trusted {
@@ -63,7 +64,7 @@ func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Atte
 	if l := in.layout.Load(); l != nil && l.Distributed {
 		// Each Citus node has its own snapshot, so checkNotReplaced would prove nothing. A new
 		// transaction sees the current cutoff.
-		err := in.pool.QueryRow(ctx, in.cutoff.read.SQL).Scan(nil, &micros)
+		err := in.pool.QueryRow(ctx, in.cutoff.read, attempt.Subscriber).Scan(nil, &micros)
 		return cutoffTime(micros), err
 	}
 	return cutoffTime(micros), in.checkNotReplaced(ctx, tx, attempt)
@@ -87,11 +88,11 @@ func (in *Inbox) checkNotReplaced(ctx context.Context, tx pgx.Tx, attempt txguar
 // After an untrusted result, readCutoff asks again with separate queries.
 type cutoffStatements struct {
 	table string
-	// read selects the cutoff. Its result is untrusted if the transaction's snapshot is outdated.
-	read pipeline.Statement
+	// read selects the cutoff of the subscriber $1. Its result is untrusted if the transaction's snapshot is outdated.
+	read string
 	// absent is sent while the table is missing or unreadable, because read would abort the claim.
 	// Its result becomes untrusted when the table becomes readable.
-	absent pipeline.Statement
+	absent string
 }
 
 const cutoffReadableSQL = `select has_table_privilege(to_regclass($1::text), 'select') is true`
@@ -105,18 +106,18 @@ func newCutoffStatements(cfg Config) cutoffStatements {
 	return cutoffStatements{
 		table: table,
 		// The upper bound, in the year 2255, lets 'infinity' be converted to an integer.
-		read: *pipeline.New().Add(`select ` + trusted + `, least(greatest(extract(epoch from max(deleted_before)) * 1000000, 0), 9e15)::int8
-from ` + table + ` where kind = 'processed'`),
-		absent: *pipeline.New().Add(`select not (`+cutoffReadableSQL+`), 0::int8`, table),
+		read: `select ` + trusted + `, least(greatest(extract(epoch from max(deleted_before)) * 1000000, 0), 9e15)::int8
+from ` + table + ` where ` + horizon.CutoffRowsSQL,
+		absent: `select not (` + cutoffReadableSQL + `), 0::int8`,
 	}
 }
 
-// statementFor returns the statement that suits what is known about the retention table.
-func (c *cutoffStatements) statementFor(state *subscriberState) *pipeline.Statement {
+// statementFor returns the statement that suits what is known about the retention table, and its parameter.
+func (c *cutoffStatements) statementFor(state *subscriberState, subscriber string) (sql, parameter string) {
 	if state.cutoffReadable.Load() {
-		return &c.read
+		return c.read, subscriber
 	}
-	return &c.absent
+	return c.absent, c.table
 }
 
 func cutoffTime(micros int64) time.Time {
@@ -137,13 +138,15 @@ type cutoffReader struct {
 
 // outdated reports whether configure would select another statement.
 func (r *cutoffReader) outdated(sql *cutoffStatements, state *subscriberState) bool {
-	return state.claimsReadCutoff.Load() && r.statement.SQL != sql.statementFor(state).SQL
+	wanted, _ := sql.statementFor(state, "")
+	return state.claimsReadCutoff.Load() && r.statement.SQL != wanted
 }
 
 // configure selects the statement for the following claims.
-func (r *cutoffReader) configure(sql *cutoffStatements, state *subscriberState) {
+func (r *cutoffReader) configure(sql *cutoffStatements, state *subscriberState, subscriber string) {
 	if r.outdated(sql, state) {
-		r.statement = *sql.statementFor(state)
+		text, parameter := sql.statementFor(state, subscriber)
+		r.statement = *pipeline.New().Add(text, parameter)
 		r.statement.OnRow = r.scan
 	}
 }

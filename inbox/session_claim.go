@@ -54,7 +54,7 @@ func (s *session) newClaim(ms []*consumer.Message) *claim {
 func (s *session) claimNow(ctx context.Context, ms []*consumer.Message) *claim {
 	s.rollback(ctx) // an unused claim must not be committed together with ms
 	c := s.newClaim(ms)
-	s.cutoff.configure(&s.in.cutoff, s.state)
+	s.cutoff.configure(&s.in.cutoff, s.state, s.subscriber)
 	c.err = s.claim(ctx, c)
 	return c
 }

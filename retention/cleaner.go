@@ -28,6 +28,7 @@
 package retention
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -36,6 +37,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
+	"github.com/ackafter/ackafter/internal/postgres/optional"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/syncutil"
@@ -56,13 +58,16 @@ var (
 type Cleaner struct {
 	cfg    Config
 	schema string // quoted
+	spaced bool   // Config.Interval was zero; see passesPerPeriod
+
+	tracksClock, resumes *optional.Switch
 }
 
 // Result describes the effect of one pass on one table.
 type Result struct {
 	// Table is the table's name, or "api_idempotency.response_body" for cleared responses.
 	Table string
-	// Keep is the retention period. It is zero if each row has its own expiry time.
+	// Keep is the retention period, or the shortest if subscribers have their own. It is zero if each row has its own expiry time.
 	Keep time.Duration
 	// Rows is the number of rows deleted, or in a dry run the number that would be.
 	Rows int64
@@ -74,11 +79,26 @@ type Result struct {
 
 // New returns a Cleaner, or an error that lists every invalid field of cfg. It does not connect.
 func New(cfg Config) (*Cleaner, error) {
+	spaced := cfg.Interval == 0
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	return &Cleaner{cfg: cfg, schema: pgx.Identifier{cfg.Schema}.Sanitize()}, nil
+	return &Cleaner{
+		cfg:         cfg,
+		schema:      pgx.Identifier{cfg.Schema}.Sanitize(),
+		spaced:      spaced,
+		tracksClock: optional.NewSwitch(cfg.Schema, "keeping rows longer after the database's clock was behind", pgtx.Grants{"retention": "select (clock_lag)"}),
+		resumes:     optional.NewSwitch(cfg.Schema, "resuming an interrupted pass", pgtx.Grants{"retention": "select (progress), update (progress)"}),
+	}, nil
+}
+
+// Record records the configured retention periods and deletes nothing. Clean and Run begin with it, so
+// call it only if the periods must be in place before workers start. Its errors are those of Run at
+// startup, and that of an unavailable database.
+func (c *Cleaner) Record(ctx context.Context) error {
+	_, err := c.syncPeriods(ctx, c.cfg.periods(), true)
+	return wrapError(err)
 }
 
 // Clean records the configured retention periods and runs one pass, ignoring Interval and Hours. If a
@@ -88,23 +108,42 @@ func New(cfg Config) (*Cleaner, error) {
 // It deletes nothing if it returns [ErrNoPolicy], [ErrHorizon] or [migrations.ErrOutdated]. It also fails
 // without deleting if the database's clock is more than five minutes from the local one.
 func (c *Cleaner) Clean(ctx context.Context) ([]Result, error) {
-	return c.runOnce(ctx, pass{cfg: c.cfg, schema: c.schema})
+	return c.runOnce(ctx, false)
 }
 
 // DryRun is like [Cleaner.Clean], but only counts rows. It deletes and records nothing.
 func (c *Cleaner) DryRun(ctx context.Context) ([]Result, error) {
-	return c.runOnce(ctx, pass{cfg: c.cfg, schema: c.schema, dryRun: true})
+	return c.runOnce(ctx, true)
 }
 
-func (c *Cleaner) runOnce(ctx context.Context, p pass) (results []Result, err error) {
-	p.policy, err = c.syncPolicy(ctx, c.cfg.policy(), !p.dryRun)
-	if err == nil {
-		p.clockLag, err = c.checkClock(ctx, !p.dryRun)
+func (c *Cleaner) runOnce(ctx context.Context, dryRun bool) ([]Result, error) {
+	p, err := c.newPass(ctx, c.cfg.periods(), dryRun)
+	if err == nil && !dryRun {
+		_, err = p.exec(ctx, p.touchSQL())
 	}
-	if err == nil {
-		results, err = p.run(ctx)
+	if err != nil {
+		return nil, wrapError(err)
 	}
+	results, err := p.run(ctx)
+	c.resumes.Observe(err)
 	return results, wrapError(err)
+}
+
+// newPass applies changes to the recorded periods, and checks that it is safe to delete.
+func (c *Cleaner) newPass(ctx context.Context, changes horizon.Periods, dryRun bool) (p pass, err error) {
+	p = pass{cfg: c.cfg, schema: c.schema, dryRun: dryRun}
+	p.periods, err = c.syncPeriods(ctx, changes, !dryRun)
+	if err != nil {
+		return p, err
+	}
+	p.clockLag, err = c.checkClock(ctx, !dryRun)
+	if err != nil || dryRun {
+		return p, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.StatementTimeout)
+	defer cancel()
+	p.resumable, err = c.resumes.On(ctx, c.cfg.Pool, c.cfg.Logger)
+	return p, err
 }
 
 // Run records the configured retention periods and runs a pass whenever one is due. It returns nil when
@@ -113,12 +152,12 @@ func (c *Cleaner) runOnce(ctx context.Context, p pass) (results []Result, err er
 // same process keep running. Run implements consumer.Runnable.
 func (c *Cleaner) Run(ctx context.Context) error {
 	for {
-		recorded, err := c.syncPolicy(ctx, c.cfg.policy(), true)
+		recorded, err := c.syncPeriods(ctx, c.cfg.periods(), true)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err == nil {
-			c.cfg.Logger.InfoContext(ctx, "cleaner started", "keep", recorded[processed], "interval", c.cfg.Interval)
+			c.cfg.Logger.InfoContext(ctx, "cleaner started", "keep", cmp.Or(c.cfg.Keep, recorded.InForce()[0]), "interval", c.cfg.Interval)
 			break
 		}
 		if !pgerr.IsTransient(err) {
@@ -140,19 +179,21 @@ func (c *Cleaner) wait(ctx context.Context, err error) {
 	syncutil.Sleep(ctx, min(c.cfg.Interval/2, time.Minute))
 }
 
-func (c *Cleaner) cleanIfDue(ctx context.Context) error {
-	lag, err := c.checkClock(ctx, true) // also outside Config.Hours, because workers write rows then too
-	if err != nil || !c.cfg.inHours() {
+func (c *Cleaner) cleanIfDue(ctx context.Context) (err error) {
+	defer func() { c.resumes.Observe(err) }()
+	// The clock is also checked outside Config.Hours, because workers write rows then too.
+	if _, err := c.checkClock(ctx, true); err != nil || !c.cfg.inHours() {
 		return err
 	}
 	if due, err := c.tryClaimRun(ctx); err != nil || !due {
 		return err
 	}
-	recorded, err := c.syncPolicy(ctx, nil, false)
+	p, err := c.newPass(ctx, nil, false)
 	if err != nil {
 		return err
 	}
-	results, err := pass{cfg: c.cfg, schema: c.schema, policy: recorded, clockLag: lag, scheduled: true}.run(ctx)
+	p.scheduled = true
+	results, err := p.run(ctx)
 	for _, r := range results {
 		if r.Rows > 0 || r.SkippedPages > 0 {
 			c.cfg.Logger.InfoContext(ctx, "old rows deleted", "db.collection.name", r.Table, "rows", r.Rows, "skipped_pages", r.SkippedPages, "lag", r.Lag)

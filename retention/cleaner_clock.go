@@ -11,11 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/migrations"
 )
-
-// clockFeature adds the columns clock_lag and clock_corrected_at to the retention table.
-const clockFeature migrations.Feature = "retention_clock"
 
 // clockLag describes a past period in which the database's clock was behind. Rows written then look
 // older than they are. The zero value means that no cleaner has seen such a period.
@@ -41,15 +37,15 @@ func (c *Cleaner) checkClock(ctx context.Context, record bool) (lag clockLag, er
 		if err != nil {
 			return err
 		}
-		switch err = migrations.CheckFeature(ctx, conn, c.cfg.Schema, clockFeature); {
-		case errors.Is(err, migrations.ErrOutdated):
-			err = nil
-		case err == nil && skew == 0:
+		on, err := c.tracksClock.On(ctx, conn, c.cfg.Logger)
+		switch {
+		case on && skew == 0:
 			lag, err = c.loadLag(ctx, conn, record)
-		case err == nil && skew < 0 && record:
+		case on && skew < 0 && record:
 			_, err = conn.Exec(ctx, `update `+c.schema+`.retention set clock_lag = greatest(clock_lag, $1::interval), clock_corrected_at = null
 where kind = '`+processed+`' and `+pgtx.DurableSQL, -skew)
 		}
+		c.tracksClock.Observe(err)
 		return errors.Join(horizon.SkewError(skew), err)
 	})
 	if err != nil {

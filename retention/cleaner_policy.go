@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/plaintext"
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
@@ -19,72 +19,81 @@ import (
 
 // Values of the kind column in the retention table.
 const (
-	processed = "processed"
+	processed = horizon.Processed
 	discarded = "discarded"
 	actions   = "actions"
 	receipts  = "receipts"
 	timeline  = "timeline"
 )
 
-// policy maps each kind of row to its retention period.
-type policy map[string]time.Duration
-
-func (p policy) keep(t table) time.Duration {
-	if t.kind == "" {
-		return t.keep
-	}
-	return cmp.Or(p[t.kind], p[processed])
-}
-
-// syncPolicy returns the recorded policy with changes applied, and stores it if record is set. It fails if
-// the result conflicts with a recorded horizon.
-func (c *Cleaner) syncPolicy(ctx context.Context, changes policy, record bool) (policy, error) {
+// syncPeriods returns the recorded periods with changes applied, and stores them if record is set. It fails
+// if the period of the schema conflicts with a recorded horizon.
+func (c *Cleaner) syncPeriods(ctx context.Context, changes horizon.Periods, record bool) (p horizon.Periods, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.StatementTimeout)
 	defer cancel()
-	p := policy{}
-	return p, horizon.Locked(ctx, c.cfg.Pool, c.cfg.Schema, func(tx pgx.Tx) error {
+	err = horizon.Locked(ctx, c.cfg.Pool, c.cfg.Schema, func(tx pgx.Tx) error {
 		if err := migrations.CheckFeature(ctx, tx, c.cfg.Schema, migrations.Retention); err != nil {
 			return err
 		}
-		clear(p) // Locked retries after a failover
-		var kind string
-		var keep int64
-		rows, _ := tx.Query(ctx, `select kind, `+horizon.Nanoseconds("keep")+` from `+c.schema+`.retention`)
-		if _, err := pgx.ForEachRow(rows, []any{&kind, &keep}, func() error { p[kind] = time.Duration(keep); return nil }); err != nil {
+		previous, err := horizon.ReadPeriods(ctx, tx, c.cfg.Schema)
+		if err != nil {
 			return err
 		}
-		previous := maps.Clone(p)
+		p = maps.Clone(previous)
 		maps.Copy(p, changes)
-		if p[processed] == 0 {
+		if len(p.InForce()) == 0 {
 			return ErrNoPolicy
 		}
-		if err := horizon.CheckKeep(ctx, tx, c.cfg.Schema, p[processed]); err != nil {
-			return err
-		}
-		for _, kind := range slices.Sorted(maps.Keys(changes)) {
-			from := cmp.Or(previous[kind], previous[processed])
-			to := changes[kind].Truncate(time.Microsecond)
-			if to < min(from, Forever) {
-				c.cfg.Logger.WarnContext(ctx, "the retention period is shorter than the recorded one, and replaces it", "kind", kind, "keep", to, "recorded", from)
-			}
-			if !record {
-				continue
-			}
-			if err := c.recordPeriod(ctx, tx, kind, from, to); err != nil {
+		if len(c.cfg.Subscribers) == 0 && p[processed] > 0 {
+			p[horizon.Confirmed] = cmp.Or(changes[processed], p[horizon.Confirmed], p[processed])
+			if err := horizon.CheckKeep(ctx, tx, c.cfg.Schema, p.Default()); err != nil {
 				return err
 			}
 		}
-		return nil
+		for _, kind := range slices.Sorted(maps.Keys(changes)) {
+			from := previous[kind]
+			if !strings.HasPrefix(kind, horizon.SubscriberPrefix) {
+				from = cmp.Or(from, previous[processed])
+			}
+			if err := c.reportChange(ctx, tx, kind, from, changes[kind].Truncate(time.Microsecond), record); err != nil {
+				return err
+			}
+		}
+		if !record {
+			return nil
+		}
+		return c.storePeriods(ctx, tx, previous, p)
 	})
+	return p, err
 }
 
-// recordPeriod stores a retention period. It also adds a change to the operator history,
-// if that table exists and the role may write to it.
-func (c *Cleaner) recordPeriod(ctx context.Context, tx pgx.Tx, kind string, from, to time.Duration) error {
-	_, err := tx.Exec(ctx, `insert into `+c.schema+`.retention (kind, keep) values ($1::text, $2::interval)
-on conflict (kind) do update set keep = excluded.keep`, kind, to)
-	if err != nil || min(from, Forever) == min(to, Forever) {
-		return err
+// storePeriods writes the periods that differ from previous.
+func (c *Cleaner) storePeriods(ctx context.Context, tx pgx.Tx, previous, p horizon.Periods) error {
+	rows := maps.Clone(p)
+	rows[processed] = cmp.Or(p[processed], horizon.Unset) // the row also holds the state of the cleaners
+	for kind, keep := range rows {
+		if keep == previous[kind] {
+			continue
+		}
+		// The condition avoids a new version of the row, and a row lock, for a period that is Unset already.
+		_, err := tx.Exec(ctx, `insert into `+c.schema+`.retention (kind, keep) select $1::text, $2::interval
+where not exists (select from `+c.schema+`.retention where kind = $1::text and keep = $2::interval)
+on conflict (kind) do update set keep = excluded.keep`, kind, keep)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportChange warns about a shorter period. If record is set, it adds a change to the operator history,
+// provided that the table exists and the role may write to it.
+func (c *Cleaner) reportChange(ctx context.Context, tx pgx.Tx, kind string, from, to time.Duration, record bool) error {
+	if to < min(from, Forever) {
+		c.cfg.Logger.WarnContext(ctx, "the retention period is shorter than the recorded one, and replaces it", "kind", kind, "keep", to, "recorded", from)
+	}
+	if !record || min(from, Forever) == min(to, Forever) {
+		return nil
 	}
 	change := fmt.Sprintf("%s: %s -> %s", kind, formatPeriod(from), formatPeriod(to))
 	catalog, err := pgtx.ReadCatalog(ctx, tx, c.cfg.Schema, pgtx.HistoryGrants.Tables()...)
@@ -109,20 +118,4 @@ func formatPeriod(d time.Duration) string {
 		return fmt.Sprintf("%dd", d/day)
 	}
 	return d.String()
-}
-
-// tryClaimRun reports whether a pass is due. Only one of several concurrent cleaners gets true.
-func (c *Cleaner) tryClaimRun(ctx context.Context) (claimed bool, err error) {
-	err = c.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) error {
-		tag, err := conn.Exec(ctx, touchSQL(c.schema)+` and (cleaned_at is null or cleaned_at <= now() - $1::interval)`, c.cfg.Interval)
-		claimed = tag.RowsAffected() == 1
-		return err
-	})
-	return claimed, err
-}
-
-// touchSQL records that a cleaner is active. Its row lock serializes deletes, so that cleaners cannot
-// deadlock.
-func touchSQL(schema string) string {
-	return `update ` + schema + `.retention set cleaned_at = now() where kind = '` + processed + `'`
 }

@@ -35,6 +35,11 @@ type Config struct {
 	// delay and every consumer.Config.Horizon.
 	Keep time.Duration
 
+	// Subscribers limits Keep to the records of these subscribers, so that services with different needs can
+	// share a schema. Empty means all records. If several periods apply to a subscriber, the longest wins, and
+	// if none does, its records are kept. The timeline and webhook receipts follow the longest period of all.
+	Subscribers []string
+
 	// KeepDiscarded is how long a discarded message can be restored. Until it is set, Keep applies.
 	KeepDiscarded time.Duration
 
@@ -49,8 +54,9 @@ type Config struct {
 	KeepTimeline time.Duration
 
 	// Interval is how long Run waits after any cleaner's pass before it starts the next. Each pass reads every
-	// table in full. Zero means 1 hour. After two days without a pass, "ackafter status" warns and
-	// "ackafter check" fails, whatever Interval is.
+	// table in full. Zero means a fiftieth of the shortest Keep, from 1 to 15 hours, and 1 hour after an
+	// incomplete pass. After two days without a pass, "ackafter status" warns and "ackafter check" fails,
+	// whatever Interval is.
 	Interval time.Duration
 
 	// Hours are the hours of the day, 0 to 23, in which Run may delete. An unfinished pass stops when they
@@ -82,6 +88,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Schema = cmp.Or(c.Schema, migrations.DefaultSchema)
 	c.Interval = cmp.Or(c.Interval, time.Hour)
+	c.Subscribers = slices.Clone(c.Subscribers)
 	c.Hours = slices.Clone(c.Hours)
 	c.Location = cmp.Or(c.Location, time.UTC)
 	c.DutyCycle = cmp.Or(c.DutyCycle, 0.1)
@@ -103,6 +110,10 @@ func (c Config) validate() error {
 	need(c.Pool != nil, "Pool is nil")
 	errs.Check("Schema", pgtext.CheckSchema(c.Schema))
 	keep("Keep", c.Keep)
+	need(len(c.Subscribers) == 0 || c.Keep != 0, "Keep is zero, but Subscribers names records to which it applies")
+	for _, name := range c.Subscribers {
+		need(name != "" && pgtext.Valid(name), "Subscribers has %q: give names of valid UTF-8 without NUL", name)
+	}
 	keep("KeepDiscarded", c.KeepDiscarded)
 	keep("KeepActions", c.KeepActions)
 	keep("KeepReceipts", c.KeepReceipts)
@@ -120,9 +131,15 @@ func (c Config) inHours() bool {
 	return len(c.Hours) == 0 || slices.Contains(c.Hours, time.Now().In(c.Location).Hour())
 }
 
-// policy returns the non-zero retention periods.
-func (c Config) policy() policy {
-	p := policy{processed: c.Keep, discarded: c.KeepDiscarded, actions: c.KeepActions, receipts: c.KeepReceipts, timeline: c.KeepTimeline}
+// periods returns the non-zero retention periods.
+func (c Config) periods() horizon.Periods {
+	p := horizon.Periods{discarded: c.KeepDiscarded, actions: c.KeepActions, receipts: c.KeepReceipts, timeline: c.KeepTimeline}
+	for _, name := range c.Subscribers {
+		p[horizon.SubscriberPrefix+name] = c.Keep
+	}
+	if len(c.Subscribers) == 0 {
+		p[processed] = c.Keep
+	}
 	maps.DeleteFunc(p, func(_ string, keep time.Duration) bool { return keep == 0 })
 	return p
 }

@@ -78,14 +78,14 @@ func TestCleaningDoesNotBlockClaims(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)
 	c := cleaner(t, db, Config{Keep: month})
-	p := pass{cfg: c.cfg, schema: c.schema}
+	s := newPass(t, c).newScan(tables()[len(tables())-1], nil)
 	rows(t, c.Clean)
 	expired := testmain.Size(3*maxRows, 1_000_000)
 	f, stop := underLoad(t, db, expired)
 
 	var first int
 	require.NoError(t, pgx.BeginFunc(t.Context(), db, func(tx pgx.Tx) error {
-		err := tx.QueryRow(t.Context(), p.statement(tables()[len(tables())-1], heap{Name: db.Table(inboxTable)}, 0, 10)).Scan(&first, nil)
+		err := tx.QueryRow(t.Context(), s.statement(heap{Name: db.Table(inboxTable)}, 0, 10)).Scan(&first, nil)
 		before := f.acked.Load()
 		require.Eventually(t, func() bool { return f.acked.Load() > before+1000 }, timeout, tick)
 		return err

@@ -40,6 +40,22 @@ func cleaner(t testing.TB, db *pgtest.DB, cfg Config) *Cleaner {
 	return c
 }
 
+// newPass returns a pass of c that has not started.
+func newPass(t testing.TB, c *Cleaner) pass {
+	t.Helper()
+	p, err := c.newPass(t.Context(), c.cfg.periods(), false)
+	require.NoError(t, err)
+	return p
+}
+
+// scheduledPass is newPass for a pass that Run would make.
+func scheduledPass(t testing.TB, c *Cleaner) pass {
+	t.Helper()
+	p := newPass(t, c)
+	p.scheduled = true
+	return p
+}
+
 // rows runs a pass and returns the non-zero row counts by table.
 func rows(t testing.TB, pass func(context.Context) ([]Result, error)) map[string]int {
 	t.Helper()
@@ -61,7 +77,7 @@ func fill(t testing.TB, db *pgtest.DB, prefix string, n int, age time.Duration) 
 }
 
 // recordKeep records a period of one month without a history entry, so that all other tables stay empty.
-const recordKeep = `insert into %s.retention (kind, keep) values ('processed', '30 days')`
+const recordKeep = `insert into %s.retention (kind, keep) values ('processed', '30 days'), ('confirmed', '30 days')`
 
 const setAside = `insert into %s.failed_messages (subscriber_id, message_id, reason, error, attempts, message_type, topic, header_keys, header_values, position)
 	values ('s', $1, 'failed', '', 1, '', '', '{}', '{}', '')`

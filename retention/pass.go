@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/operation/observe"
+	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
@@ -27,9 +28,10 @@ import (
 type pass struct {
 	cfg       Config
 	schema    string // quoted
-	policy    policy
+	periods   horizon.Periods
 	clockLag  clockLag
 	dryRun    bool
+	resumable bool // positions can be stored
 	scheduled bool // stop outside Config.Hours, and speed up when behind
 }
 
@@ -37,7 +39,7 @@ func (p pass) run(ctx context.Context) ([]Result, error) {
 	if p.dryRun {
 		p.cfg.Observer = nil
 	}
-	positions, resumable, err := p.loadPositions(ctx)
+	positions, err := p.loadPositions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +52,6 @@ func (p pass) run(ctx context.Context) ([]Result, error) {
 			continue
 		}
 		s := p.newScan(t, positions)
-		s.resumable = resumable
 		activity := operation.Activity{Kind: operation.KindRetention, Name: t.label()}
 		observe.Do(ctx, p.cfg.Observer, p.cfg.Logger, activity, func(ctx context.Context) operation.Result {
 			if err == nil && s.result.Keep < Forever {
@@ -67,14 +68,14 @@ func (p pass) run(ctx context.Context) ([]Result, error) {
 			break
 		}
 	}
-	if len(errs) > 0 || !resumable {
+	if len(errs) > 0 || !p.resumable {
 		return results, errors.Join(errs...)
 	}
 	return results, p.recordExamined(ctx, ends)
 }
 
 func (p pass) newScan(t table, positions map[string]position) *scan {
-	s := &scan{pass: p, table: t, result: Result{Table: t.label(), Keep: p.policy.keep(t)}}
+	s := &scan{pass: p, table: t, reportedAt: time.Now(), result: Result{Table: t.label(), Keep: t.periodsIn(p.periods)[0]}}
 	s.at, s.stored = positions[t.label()]
 	if !s.stored || s.result.Keep >= Forever {
 		s.at = position{StartedAt: time.Now()}
@@ -88,7 +89,7 @@ func (p pass) recordExamined(ctx context.Context, ends []position) error {
 		return nil
 	}
 	first := slices.MinFunc(ends, func(a, b position) int { return a.StartedAt.Compare(b.StartedAt) })
-	_, err := p.exec(ctx, p.advanceSQL("examined_until", first.StartedAt))
+	_, err := p.exec(ctx, p.touchSQL(`examined_until = greatest(examined_until, `+timeSQL(first.StartedAt)+`)`))
 	return err
 }
 
@@ -159,7 +160,8 @@ func (p pass) exec(ctx context.Context, statement string) (values []int64, err e
 	defer cancel()
 	script := fmt.Sprintf("set transaction isolation level read committed; set local statement_timeout = %d;\n", pgtext.Milliseconds(p.cfg.StatementTimeout))
 	if !p.dryRun {
-		script += touchSQL(p.schema) + ";\n"
+		// Cleaners take turns, so that they cannot deadlock or make each other skip pages.
+		script += "select pg_advisory_xact_lock(hashtextextended(" + pgtext.Literal("ackafter cleaner "+p.cfg.Schema) + ", 0));\n"
 	}
 	script += fmt.Sprintf("set local lock_timeout = %d; set local enable_seqscan = off; set local jit = off;\n", lockTimeout.Milliseconds()) + statement
 	err = pgtx.WithConn(ctx, p.cfg.Pool, func(conn *pgxpool.Conn) error {

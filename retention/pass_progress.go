@@ -3,16 +3,11 @@ package retention
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/migrations"
 )
-
-// progressFeature adds the columns progress and examined_until to the retention table.
-const progressFeature migrations.Feature = "retention_progress"
 
 // position is how far the scan of a table has got. It is stored as JSON in retention.progress.
 type position struct {
@@ -28,38 +23,39 @@ type position struct {
 	ID         string `json:"id,omitzero"`
 }
 
-// loadPositions returns the positions of unfinished scans by table. ok is false if this pass stores none.
-func (p pass) loadPositions(ctx context.Context) (positions map[string]position, ok bool, err error) {
+// loadPositions returns the positions of unfinished scans by table.
+func (p pass) loadPositions(ctx context.Context) (positions map[string]position, err error) {
+	if !p.resumable {
+		return nil, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.StatementTimeout)
 	defer cancel()
-	err = migrations.CheckFeature(ctx, p.cfg.Pool, p.cfg.Schema, progressFeature)
-	if p.dryRun || errors.Is(err, migrations.ErrOutdated) {
-		return nil, false, nil
-	}
-	if err == nil {
-		err = p.cfg.Pool.QueryRow(ctx, `select progress, has_table_privilege(tableoid, 'update') from `+p.schema+`.retention where kind = '`+processed+`'`).
-			Scan(&positions, &ok)
-	}
-	if !ok {
-		return nil, false, err
-	}
-	return positions, true, err
+	err = p.cfg.Pool.QueryRow(ctx, `select progress from `+p.schema+`.retention where kind = '`+processed+`'`).Scan(&positions)
+	return positions, err
 }
 
-func (p pass) updateSQL(assignment string) string {
-	return fmt.Sprintf(`update %s.retention set %s where kind = '%s'`, p.schema, assignment, processed)
-}
+// maxReportInterval is the most work that an interruption loses. See touchSQL for why it is not less.
+const maxReportInterval = time.Minute
 
-func (p pass) storePositionSQL(t table, at position) string {
-	text, _ := json.Marshal(map[string]position{t.label(): at}) // cannot fail
-	return p.updateSQL(`progress = progress || ` + pgtext.Literal(string(text)))
+// report shows other cleaners that the pass is active, and stores the position, unless the next chance
+// comes soon enough. That chance is after pause.
+func (s *scan) report(ctx context.Context, pause time.Duration) error {
+	if s.pass.dryRun || time.Since(s.reportedAt)+pause < min(maxReportInterval, s.pass.cfg.Interval/4) {
+		return nil
+	}
+	var assignments []string
+	if s.pass.resumable {
+		text, _ := json.Marshal(map[string]position{s.table.label(): s.at}) // cannot fail
+		assignments = append(assignments, `progress = progress || `+pgtext.Literal(string(text)))
+		s.stored = true
+	}
+	if _, err := s.pass.exec(ctx, s.pass.touchSQL(assignments...)); err != nil {
+		return fmt.Errorf("store the position: %w", err)
+	}
+	s.reportedAt = time.Now()
+	return nil
 }
 
 func (p pass) clearPositionSQL(t table) string {
-	return p.updateSQL(`progress = progress - ` + pgtext.Literal(t.label()))
-}
-
-// advanceSQL raises a timestamp column of the retention table to t.
-func (p pass) advanceSQL(column string, t time.Time) string {
-	return p.updateSQL(fmt.Sprintf(`%s = greatest(%[1]s, %s)`, column, timeSQL(t)))
+	return p.touchSQL(`progress = progress - ` + pgtext.Literal(t.label()))
 }

@@ -107,7 +107,7 @@ func TestPassUsesTIDScans(t *testing.T) {
 	db := pgtest.New(t)
 	db.MustExec(t, `alter table %s.processed_messages set (fillfactor = 10)`) // many pages with few rows
 	c := cleaner(t, db, Config{Keep: month})
-	p, records := pass{cfg: c.cfg, schema: c.schema}, tables()[len(tables())-1]
+	p, records := newPass(t, c), tables()[len(tables())-1]
 	rows(t, c.Clean)
 	for _, as13 := range []bool{false, true} {
 		fill(t, db, "old", 9000, 2*month)
@@ -117,7 +117,7 @@ func TestPassUsesTIDScans(t *testing.T) {
 		h.RangeScans = h.RangeScans && !as13
 		require.Greater(t, h.Pages, h.stride())
 		var plan string
-		require.NoError(t, db.QueryRow(t.Context(), "explain (format yaml) "+p.statement(records, h, 0, 2)).Scan(&plan))
+		require.NoError(t, db.QueryRow(t.Context(), "explain (format yaml) "+p.newScan(records, nil).statement(h, 0, 2)).Scan(&plan))
 		require.Equal(t, 2, strings.Count(plan, `Node Type: "Tid`), plan)
 		require.NoError(t, p.newScan(records, nil).cleanHeap(t.Context(), h))
 		require.Zero(t, db.Processed(t))
@@ -143,10 +143,13 @@ func TestPassSkipsLockedRows(t *testing.T) {
 func TestLongerKeepAppliesToRunningPass(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)
-	c := cleaner(t, db, Config{Keep: month})
-	rows(t, c.Clean)
 	fill(t, db, "m", 10, 2*day)
-	require.Empty(t, rows(t, pass{cfg: c.cfg, schema: c.schema, policy: policy{processed: day}}.run))
+	for _, subscribers := range [][]string{{"s"}, nil} {
+		running := newPass(t, cleaner(t, db, Config{Keep: day, Subscribers: subscribers}))
+		require.NoError(t, cleaner(t, db, Config{Keep: month, Subscribers: subscribers}).Record(t.Context()))
+		require.Empty(t, rows(t, running.run))
+		db.MustExec(t, `delete from %s.retention`)
+	}
 }
 
 func TestStoppedPassKeepsItsProgress(t *testing.T) {

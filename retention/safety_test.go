@@ -78,7 +78,7 @@ func TestRecordsWrittenWhileTheClockWasBehindAreKept(t *testing.T) {
 	require.Equal(t, map[string]int{inboxTable: 1}, rows(t, corrected.DryRun))
 	require.Regexp(t, "WARN.*clock was behind", cleanAndLog(t, db, Config{}))
 	require.Empty(t, cleanAndLog(t, db, Config{}), "the warning appears once")
-	corrected.cfg.Interval = time.Nanosecond // a pass is always due
+	corrected.cfg.Interval, corrected.spaced = time.Nanosecond, false // a pass is always due
 	require.NoError(t, corrected.cleanIfDue(t.Context()))
 	require.Equal(t, 1, db.Processed(t))
 
@@ -140,7 +140,7 @@ func TestCleanerReplacesReadOnlyConnections(t *testing.T) {
 	db := pgtest.New(t)
 	c := cleaner(t, withSetting(t, db, "application_name", "cleaner"), Config{Keep: month})
 	rows(t, c.Clean)
-	c.cfg.Interval = time.Nanosecond // a pass is always due
+	c.cfg.Interval, c.spaced = time.Nanosecond, false // a pass is always due
 	clean := func(ctx context.Context) error { _, err := c.Clean(ctx); return err }
 	for _, run := range []func(context.Context) error{clean, c.cleanIfDue} {
 		fill(t, db, "old", 1, 2*month)
@@ -159,7 +159,7 @@ func TestSettingsAreCommittedSynchronously(t *testing.T) {
 	db := pgtest.New(t)
 	db.MustExec(t, `alter table %s.retention add setting text default current_setting('synchronous_commit')`)
 	rows(t, cleaner(t, withSetting(t, db, "synchronous_commit", "off"), Config{Keep: month}).Clean)
-	require.Equal(t, 1, db.Int(t, `select count(*) from %s.retention where setting = 'on'`))
+	require.Equal(t, 2, db.Int(t, `select count(*) from %s.retention where setting = 'on'`))
 }
 
 func TestExhaustedPoolIsNamed(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 )
@@ -31,10 +32,11 @@ func (s *scan) walkKeys(ctx context.Context) (err error) {
 
 // cleanKeys examines the next maxRows records, and reports whether more may follow.
 func (s *scan) cleanKeys(ctx context.Context) (more bool, err error) {
-	var cutoff time.Time
-	expired := map[string]processedAt{}
+	var latest time.Time // no record after it has expired
+	candidates := map[string]processedAt{}
 	err = s.pass.send(ctx, func(p *pipeline.Pipeline) {
-		p.Add(`select ` + unixMicroSQL(s.pass.cutoff(s.table))).OnRow = func(values [][]byte) { cutoff = decodeUnixMicro(values[0]) }
+		latestSQL := s.pass.nowSQL(s.table) + ` - ` + intervalSQL(s.result.Keep)
+		p.Add(`select ` + unixMicroSQL(latestSQL)).OnRow = func(values [][]byte) { latest = decodeUnixMicro(values[0]) }
 		page := p.Add(fmt.Sprintf(`select subscriber_id, message_id, %s from %s.processed_messages
 where (subscriber_id, message_id) > ($1::text, $2::text) order by subscriber_id, message_id limit %d`,
 			unixMicroSQL("processed_at"), s.pass.schema, maxRows), s.at.Subscriber, s.at.ID)
@@ -42,29 +44,33 @@ where (subscriber_id, message_id) > ($1::text, $2::text) order by subscriber_id,
 		page.OnRow = func(values [][]byte) {
 			s.at.Subscriber = string(values[0])
 			s.at.ID = string(values[1])
-			if at := decodeUnixMicro(values[2]); at.Before(cutoff) {
-				if expired[s.at.Subscriber] == nil {
-					expired[s.at.Subscriber] = processedAt{}
+			if at := decodeUnixMicro(values[2]); at.Before(latest) {
+				if candidates[s.at.Subscriber] == nil {
+					candidates[s.at.Subscriber] = processedAt{}
 				}
-				expired[s.at.Subscriber][s.at.ID] = at
+				candidates[s.at.Subscriber][s.at.ID] = at
 			}
 		}
 	})
-	for subscriber, records := range expired {
+	for subscriber, records := range candidates {
 		if err == nil {
-			err = s.skipIfLocked(s.deleteRecords(ctx, subscriber, records, cutoff), 1)
+			err = s.skipIfLocked(s.deleteRecords(ctx, subscriber, records), 1)
 		}
 	}
 	return more, err
 }
 
-// deleteRecords deletes expired records, except those of messages that are set aside.
-func (s *scan) deleteRecords(ctx context.Context, subscriber string, records processedAt, cutoff time.Time) error {
+// deleteRecords deletes those of records that have expired, except those of messages that are set aside.
+func (s *scan) deleteRecords(ctx context.Context, subscriber string, records processedAt) error {
 	const byKey = ` where subscriber_id = $1::text and message_id = any ($2::text[])`
+	var cutoff time.Time
 	err := s.pass.send(ctx, func(p *pipeline.Pipeline) {
+		expiry := p.Add(`select `+unixMicroSQL(s.pass.cutoffSQL(s.table, `$1::text`)), subscriber)
+		expiry.OnRow = func(values [][]byte) { cutoff = decodeUnixMicro(values[0]) }
 		failed := p.Add(`select message_id from `+s.pass.schema+`.failed_messages`+byKey, subscriber, slices.Collect(maps.Keys(records)))
 		failed.OnRow = func(values [][]byte) { delete(records, string(values[0])) }
 	})
+	maps.DeleteFunc(records, func(_ string, at time.Time) bool { return !at.Before(cutoff) })
 	if err != nil || len(records) == 0 {
 		return err
 	}
@@ -74,7 +80,8 @@ func (s *scan) deleteRecords(ctx context.Context, subscriber string, records pro
 	rows := int64(len(records))
 	if !s.pass.dryRun {
 		// The cutoff commits first, so that a worker that misses a record is sure to see it.
-		if _, err := s.pass.exec(ctx, `select where `+pgtx.DurableSQL+";\n"+s.pass.advanceSQL("deleted_before", newest)); err != nil {
+		gone := `(values (` + pgtext.Literal(subscriber) + `, ` + timeSQL(newest) + `)) gone (subscriber_id, at)`
+		if _, err := s.pass.exec(ctx, `select where `+pgtx.DurableSQL+";\n"+s.advanceCutoffsSQL(gone)); err != nil {
 			return err
 		}
 		err = s.pass.send(ctx, func(p *pipeline.Pipeline) {
@@ -88,7 +95,7 @@ func (s *scan) deleteRecords(ctx context.Context, subscriber string, records pro
 	return err
 }
 
-// unixMicroSQL converts a timestamp, which may be infinite, for decodeUnixMicro.
+// unixMicroSQL converts a timestamp, which may be infinite, for decodeUnixMicro. Null becomes the epoch.
 func unixMicroSQL(timestamp string) string {
 	return `least(greatest(extract(epoch from ` + timestamp + `) * 1000000, 0), 9e15)::int8`
 }

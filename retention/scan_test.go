@@ -34,7 +34,7 @@ func TestPassResumesWhereItStopped(t *testing.T) {
 			}
 			interrupt("fresh1")
 			resumed := time.Now()
-			scheduled := pass{cfg: cleaner(t, db, Config{}).cfg, schema: db.Schema, scheduled: true}
+			scheduled := scheduledPass(t, cleaner(t, db, Config{}))
 			require.Equal(t, 5, rows(t, scheduled.run)[inboxTable], "the beginning is not read again")
 			require.Equal(t, 1, db.Int(t, `select count(*) from %s.retention where progress = '{}' and examined_until < $1`, resumed))
 
@@ -73,9 +73,38 @@ func TestTablesWithoutPages(t *testing.T) {
 	require.InDelta(t, month, results[len(results)-1].Lag, float64(2*time.Hour))
 	require.Equal(t, maxRows+1, rows(t, c.Clean)[inboxTable])
 	require.Equal(t, 5, db.Processed(t))
-	require.Equal(t, 40, db.Int(t, `select round(extract(epoch from now() - deleted_before) / 86400)::int from %s.retention`))
+	require.Equal(t, 40, db.Int(t, `select round(extract(epoch from now() - deleted_before) / 86400)::int from %s.retention where kind = 'processed'`))
 
 	db.MustExec(t, `alter table %s.redeliveries rename to other; create view %s.redeliveries as table %s.other`)
 	_, err = c.Clean(t.Context())
 	require.ErrorContains(t, err, "redeliveries: its rows cannot be examined")
+}
+
+func TestEachSubscriberHasItsOwnPeriodAndCutoff(t *testing.T) {
+	t.Parallel()
+	for name, setup := range map[string]string{"pages": "select", "keys": asView} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.New(t)
+			db.MustExec(t, setup)
+			db.MustExec(t, `create view %s.ages as select name, d::text id, now() - d * interval '1 day' t
+					from unnest(array['it''s brief', 'long', 'unowned']) name, unnest(array[1, 10, 100]) d;
+				insert into %s.processed_messages table %s.ages;
+				insert into %s.redeliveries select name, id, 1, t from %s.ages;
+				insert into %s.webhook_receipts select name, id, '', t from %s.ages`)
+			require.NoError(t, cleaner(t, db, Config{Keep: month, Subscribers: []string{"long"}}).Record(t.Context()))
+			brief := cleaner(t, db, Config{Keep: 7 * day, Subscribers: []string{"it's brief"}})
+
+			want := map[string]int{inboxTable: 3, "redeliveries": 3, "webhook_receipts": 3}
+			require.Equal(t, want, rows(t, brief.DryRun))
+			require.Equal(t, want, rows(t, brief.Clean))
+
+			var cutoffs map[string]int
+			require.NoError(t, db.QueryRow(t.Context(), db.SQL(`select jsonb_object_agg(kind, round(extract(epoch from now() - deleted_before) / 86400))
+				from %s.retention where deleted_before is not null`)).Scan(&cutoffs))
+			require.Equal(t, map[string]int{"subscriber:it's brief": 10, "subscriber:long": 100}, cutoffs)
+			require.Equal(t, 3, db.Int(t, `select count(*) from %s.processed_messages where subscriber_id = 'unowned'`))
+			require.Empty(t, rows(t, cleaner(t, db, Config{}).Clean), "a cleaner without Keep follows the recorded periods")
+		})
+	}
 }

@@ -3,6 +3,7 @@ package retention
 import (
 	"time"
 
+	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -11,9 +12,10 @@ type table struct {
 	name            string
 	feature         migrations.Feature // empty for core tables
 	column          string             // timestamp from which the retention period is measured
-	kind            string             // key into the policy; if empty, keep applies
+	kind            string             // row of the retention table; if empty, keep applies
 	keep            time.Duration
 	condition       string // additional SQL condition
+	hasSubscriber   bool   // the period depends on the column subscriber_id
 	keepWhileFailed bool   // keep rows whose message is in failed_messages
 	clearBodyOnly   bool   // clear the stored response instead of deleting the row
 }
@@ -26,19 +28,19 @@ const (
 // tables lists the largest table last, so that it cannot use up Config.Hours and starve the others.
 func tables() []table {
 	return []table{
-		{name: "begun_attempts", column: "begun_at", kind: processed},
-		{name: "discarded_messages", column: "discarded_at", kind: discarded},
-		{name: "operator_actions", feature: migrations.Operators, column: "acted_at", kind: actions, keepWhileFailed: true,
+		{name: "begun_attempts", column: "begun_at", kind: processed, hasSubscriber: true},
+		{name: "discarded_messages", column: "discarded_at", kind: discarded, hasSubscriber: true},
+		{name: "operator_actions", feature: migrations.Operators, column: "acted_at", kind: actions, hasSubscriber: true, keepWhileFailed: true,
 			condition: "action <> 'retention'"},
 		{name: "duplicate_ages", feature: migrations.Duplicates, column: "day", keep: 400 * 24 * time.Hour},
-		{name: "redeliveries", feature: migrations.Duplicates, column: "last_at", kind: processed},
+		{name: "redeliveries", feature: migrations.Duplicates, column: "last_at", kind: processed, hasSubscriber: true},
 		{name: stepsTable, feature: migrations.Steps, column: "expires_at"},
 		{name: "api_idempotency", feature: migrations.Idempotency, column: "key_expires_at", condition: "state <> 'pending'"},
 		{name: "api_idempotency", feature: migrations.Idempotency, column: "expires_at", clearBodyOnly: true,
 			condition: "state <> 'pending' and key_expires_at >= now() and (response_body is not null or response_headers is not null)"},
 		{name: "webhook_receipts", feature: migrations.Webhooks, column: "received_at", kind: receipts},
 		{name: "timeline", feature: migrations.Timeline, column: "recorded_at", kind: timeline},
-		{name: inboxTable, column: "processed_at", kind: processed, keepWhileFailed: true},
+		{name: inboxTable, column: "processed_at", kind: processed, hasSubscriber: true, keepWhileFailed: true},
 	}
 }
 
@@ -47,4 +49,20 @@ func (t table) label() string {
 		return t.name + ".response_body"
 	}
 	return t.name
+}
+
+// periodsIn returns the periods that apply to rows of t, shortest first. There is at least one.
+func (t table) periodsIn(p horizon.Periods) []time.Duration {
+	inForce := p.InForce()
+	switch {
+	case t.kind == "":
+		return []time.Duration{t.keep}
+	case t.kind != processed && p[t.kind] > 0:
+		return []time.Duration{p[t.kind]}
+	case len(inForce) == 0:
+		return []time.Duration{Forever}
+	case t.hasSubscriber:
+		return inForce
+	}
+	return inForce[len(inForce)-1:]
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
 	"github.com/ackafter/ackafter/internal/validate"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/operation"
@@ -54,7 +55,7 @@ func (c Config) withDefaults() Config {
 	c.DatabaseTimeout = cmp.Or(c.DatabaseTimeout, 5*time.Second)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 30*time.Second)
 	c.SettleTime = cmp.Or(c.SettleTime, time.Minute)
-	c.Retention = cmp.Or(c.Retention, 90*24*time.Hour)
+	c.Retention = cmp.Or(c.Retention, steprow.DefaultRetention)
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return c
 }

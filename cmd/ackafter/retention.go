@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/retention"
 )
@@ -94,7 +95,7 @@ func checkKeepUnit(ctx context.Context, c *invocation, text string, keep time.Du
 	likelyMonths := keep <= 24*time.Minute || (keep%(12*time.Minute) == 0 && keep%time.Hour != 0)
 	var ambiguous bool
 	err := c.pool.QueryRow(ctx, `select coalesce(bool_or(keep >= '1 day'), $1) from `+pgx.Identifier{c.schema, "retention"}.Sanitize()+
-		` where kind = 'processed'`, likelyMonths).Scan(&ambiguous)
+		` where kind = 'processed' and keep <> $2::interval`, likelyMonths, horizon.Unset).Scan(&ambiguous)
 	if ambiguous {
 		return usagef("--keep %q %w", text, operator.ErrAmbiguous)
 	}

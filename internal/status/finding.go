@@ -42,6 +42,7 @@ const (
 	TimersWaiting   Code = "timers_waiting"
 	OffsetsSkipped  Code = "offsets_skipped"
 	RetentionIdle   Code = "retention_idle"
+	NoRetention     Code = "no_retention"
 	VacuumHeld      Code = "vacuum_held"
 	Incomplete      Code = "incomplete"
 )

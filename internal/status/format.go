@@ -167,6 +167,9 @@ func (s *Status) Headline() string {
 // RetentionText describes the retention period and the last cleanup.
 func (s *Status) RetentionText() string {
 	r := s.Retention
+	if r.KeepSeconds == 0 {
+		return "deduplication records are never deleted; `ackafter retention run --keep` gives them a period"
+	}
 	if !r.expires() {
 		return "deduplication records are never deleted"
 	}

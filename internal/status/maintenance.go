@@ -2,8 +2,12 @@ package status
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/internal/postgres/workertable"
 )
 
@@ -12,16 +16,47 @@ func (r *reader) retention(ctx context.Context) error {
 		return nil
 	}
 	s := &r.status
+	periods, err := horizon.ReadPeriods(ctx, r.tx, r.schema)
+	inForce := periods.InForce()
+	if err != nil || len(inForce) == 0 {
+		return err
+	}
+	s.Retention.KeepSeconds = inForce[0].Seconds()
 	var cleaned *time.Time
-	const sql = `select extract(epoch from keep)::float8, cleaned_at from {schema}.retention where kind = 'processed'`
-	return r.each(ctx, sql, nil, []any{&s.Retention.KeepSeconds, &cleaned}, func() {
-		s.Retention.CleanedAt = orZero(cleaned)
-		if s.Retention.expires() && cleaned != nil {
-			s.add(Finding{
-				Level: limits{warning: cleanerWarning}.level(s.At.Sub(*cleaned)), Code: RetentionIdle, Subject: "retention",
-				Text: "no cleaner has run for " + s.Age(*cleaned), Advice: "Start one, or run `ackafter retention run`.",
-			})
+	err = r.each(ctx, `select cleaned_at from {schema}.retention where kind = 'processed'`, nil, []any{&cleaned}, func() {})
+	if err != nil {
+		return err
+	}
+	s.Retention.CleanedAt = orZero(cleaned)
+	if s.Retention.expires() && cleaned != nil {
+		s.add(Finding{
+			Level: limits{warning: cleanerWarning}.level(s.At.Sub(*cleaned)), Code: RetentionIdle, Subject: "retention",
+			Text: "no cleaner has run for " + s.Age(*cleaned), Advice: "Start one, or run `ackafter retention run`.",
+		})
+	}
+	r.withoutPeriod(periods)
+	return nil
+}
+
+// withoutPeriod reports the known subscribers whose records no cleaner deletes.
+func (r *reader) withoutPeriod(periods horizon.Periods) {
+	const maxNames = 5
+	var names []string
+	for _, name := range slices.Sorted(maps.Keys(r.subscribers)) {
+		if !periods.Covers(name) && !r.subscribers[name].IsDestination() {
+			names = append(names, Label(name))
 		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	if len(names) > maxNames {
+		names = append(names[:maxNames], "others")
+	}
+	r.status.add(Finding{
+		Level: Note, Code: NoRetention, Subject: "retention",
+		Text:   "the deduplication records of " + strings.Join(names, ", ") + " are kept forever, because no period applies to them",
+		Advice: "Add the names to Config.Retention.Subscribers of an app, or give all records a period with `ackafter retention run --keep`.",
 	})
 }
 

@@ -187,7 +187,7 @@ type Webhooks struct {
 
 // Retention describes the deletion of expired rows.
 type Retention struct {
-	// KeepSeconds is the retention period of deduplication records, or zero if none is set.
+	// KeepSeconds is the shortest retention period of deduplication records, or zero if none is set.
 	KeepSeconds float64   `json:"keep_seconds"`
 	CleanedAt   time.Time `json:"cleaned_at,omitzero"`
 	// Cleaners lists only those of version 0.4.0, because others send no heartbeats.

@@ -186,7 +186,7 @@ func testRetention(t *testing.T, f fixture) {
 	require.NoError(t, err)
 	require.EqualValues(t, 4999, results[len(results)-1].Rows)
 	require.Equal(t, 2, f.Processed(t))
-	f.await(t, 1, "%s.retention where deleted_before = '2001-01-01'")
+	f.await(t, 1, "%s.retention where deleted_before >= '2001-01-01'")
 
 	require.NoError(t, store.Discard(ctx, subscriber, "failed", "test"))
 	for id, want := range map[string]failures.State{"7": failures.StateProcessed, "failed": failures.StateDiscarded} {

@@ -95,7 +95,7 @@ func TestTutorialWithABroker(t *testing.T) {
 	worker.interruptOnce(func() bool {
 		published, err := ch.QueueDeclarePassive(receipts, true, false, false, false, nil)
 		require.NoError(t, err)
-		return published.Messages > 0 && db.Int(t, "select count(*) from ackafter.retention where keep = '720 hours'") == 1
+		return published.Messages > 0 && db.Int(t, "select count(*) from ackafter.retention where keep = '720 hours'") > 0
 	})
 	worker.wait()
 	require.Equal(t, 50, db.Int(t, "select balance from public.accounts"))

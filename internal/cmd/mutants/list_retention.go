@@ -1,8 +1,16 @@
 package main
 
 var retentionMutants = []mutant{
-	{"retention: fresh rows are deleted", "retention/pass_sql.go",
-		"select %s - keep from", "select %s from", "./retention", "TestEveryTable"},
+	{"retention: a shorter period applies to other subscribers", "retention/pass_sql.go",
+		"` - ` + p.periodSQL(t, subscriber) + `)`", "`)`", "./retention", "TestEachSubscriber"},
+	{"retention: an app applies an unconfirmed period to its neighbors", "retention/pass_sql.go",
+		"having bool_or(kind = '%[3]s')", "", ".", "TestPeriodOfAnEarlierApp"},
+	{"retention: a subscriber's period moves the common cutoff", "retention/pass_sql.go",
+		"newest < now() - period.keep or", "true or", "./retention", "TestEachSubscriber"},
+	{"retention: a claim ignores its subscriber's cutoff", "internal/postgres/horizon/periods.go",
+		"' || $1::text)`", "other' || $1::text)`", ".", "WhoseRecordTheAppDeleted"},
+	{"retention: every delete rewrites the cutoff", "retention/pass_sql.go",
+		"ahead = s.result.Keep / 100", "ahead = 0", "./retention", "TestPassRarelyWrites"},
 	{"retention: a horizon beyond what is kept", "internal/postgres/horizon/horizon.go",
 		"case p.Horizon >= keep:", "case false:", "./retention", "TestHorizon"},
 	{"retention: clock skew is ignored", "internal/postgres/horizon/clock.go",

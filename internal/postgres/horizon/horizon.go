@@ -49,13 +49,15 @@ func Nanoseconds(interval string) string {
 	return "least(extract(epoch from " + interval + ") * 1000000, 9e15)::int8 * 1000"
 }
 
-// CheckKeep returns an error unless keep exceeds every recorded horizon.
+// CheckKeep returns an error unless keep exceeds the recorded horizon of every subscriber that has no
+// period of its own.
 func CheckKeep(ctx context.Context, tx pgx.Tx, schema string, keep time.Duration) error {
 	table := pgx.Identifier{schema, "horizons"}.Sanitize()
 	var subscriber string
 	var horizon int64
 	err := tx.QueryRow(ctx, `select subscriber_id, `+Nanoseconds("horizon")+` from `+table+`
-where horizon >= $1::interval order by horizon desc limit 1`, keep).Scan(&subscriber, &horizon)
+where horizon >= $1::interval and $2::text || subscriber_id not in (select kind from `+pgx.Identifier{schema, "retention"}.Sanitize()+`)
+order by horizon desc limit 1`, keep, SubscriberPrefix).Scan(&subscriber, &horizon)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
 	}
@@ -95,7 +97,7 @@ func checkWorker(ctx context.Context, pool *pgxpool.Pool, schema string, p consu
 			return err
 		}
 		if catalog.Allows(pgtx.CutoffGrants) {
-			err = validate(ctx, tx, policy, p)
+			err = validate(ctx, tx, schema, p)
 		} else if p.Horizon > 0 {
 			p.Warn("this worker cannot see which deduplication records were deleted, so a redelivered message could take effect twice: " +
 				"grant select on " + policy + " to its role")
@@ -135,16 +137,16 @@ func record(ctx context.Context, tx pgx.Tx, table string, p consumer.Plan) error
 	return err
 }
 
-// Forever is the shortest retention period that disables deletion.
-const Forever = 100 * 365 * 24 * time.Hour
-
-func validate(ctx context.Context, tx pgx.Tx, policy string, p consumer.Plan) error {
-	var keep, complete time.Duration
-	err := tx.QueryRow(ctx, `select `+Nanoseconds("keep")+`, `+Nanoseconds("coalesce(now() - deleted_before, keep)")+`
-from `+policy+` where kind = 'processed'`, pgx.QueryExecModeExec).Scan((*int64)(&keep), (*int64)(&complete))
+func validate(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) error {
+	periods, err := ReadPeriods(ctx, tx, schema)
+	keep := periods.Of(p.Subscriber)
+	if err != nil || keep == 0 {
+		return err
+	}
+	var complete time.Duration // for how long back no record is missing
+	err = tx.QueryRow(ctx, `select `+Nanoseconds("coalesce(now() - max(deleted_before), $2::interval)")+`
+from `+pgx.Identifier{schema, "retention"}.Sanitize()+` where `+CutoffRowsSQL, pgx.QueryExecModeExec, p.Subscriber, keep).Scan((*int64)(&complete))
 	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		return nil
 	case err != nil:
 		return err
 	case min(keep, complete) >= Forever:

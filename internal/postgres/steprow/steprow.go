@@ -12,6 +12,9 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
+// DefaultRetention is the default of steps.Config.Retention.
+const DefaultRetention = 90 * 24 * time.Hour
+
 // User is an element of the column used_by: a message, a request, or, without an ID, other code.
 // Its JSON is stored data.
 type User struct {

@@ -1,12 +1,11 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
@@ -67,24 +66,21 @@ func (c *checker) retention(ctx context.Context) error {
 		c.addf(Problem, "Horizon is %s, but --keep is only %s, so a message whose record is deleted could take effect twice: "+
 			"set Horizon below the retention period", operator.Span(c.Horizon), operator.Span(c.Keep))
 	}
-	var keepMillis float64
+	var periods horizon.Periods
 	err := migrations.CheckFeature(ctx, c.unprepared, c.Schema, migrations.Retention)
 	if err == nil {
-		err = c.row(ctx, `select extract(epoch from keep)::float8 * 1000 from `+c.table("retention")+` where kind = 'processed'`).Scan(&keepMillis)
+		periods, err = horizon.ReadPeriods(ctx, c.unprepared, c.Schema)
 	}
-	notRecorded := errors.Is(err, migrations.ErrOutdated) || errors.Is(err, pgx.ErrNoRows)
-	keptForever := keepMillis >= float64(retention.Forever.Milliseconds())
-	if notRecorded || keptForever {
+	if err != nil && !errors.Is(err, migrations.ErrOutdated) {
+		return err
+	}
+	inForce := periods.InForce()
+	if len(inForce) == 0 || inForce[0] >= retention.Forever {
 		c.addf(Note, "no retention period is set, so processed_messages grows without limit")
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	if c.Keep == 0 {
-		c.Keep = milliseconds(keepMillis)
-	}
-	c.addf(OK, "deduplication records are kept for %s", operator.Span(milliseconds(keepMillis)))
+	c.Keep = cmp.Or(c.Keep, inForce[0])
+	c.addf(OK, "deduplication records are kept for %s", operator.Span(inForce[0]))
 	return nil
 }
 

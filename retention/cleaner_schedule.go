@@ -1,0 +1,61 @@
+package retention
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/postgres/horizon"
+)
+
+// A pass reads every table in full. By default, complete passes therefore start a fiftieth of the
+// shortest period apart, but no more than maxSpacing, which leaves status time to report an idle cleaner.
+const (
+	passesPerPeriod = 50
+	maxSpacing      = 15 * time.Hour
+)
+
+// tryClaimRun reports whether a pass is due. Only one of several concurrent cleaners gets true.
+func (c *Cleaner) tryClaimRun(ctx context.Context) (bool, error) {
+	spacing, err := c.spacing(ctx)
+	if err != nil {
+		return false, err
+	}
+	due := `(cleaned_at is null or cleaned_at <= now() - ` + intervalSQL(c.cfg.Interval) + `)`
+	if spacing > 0 {
+		due += ` and (examined_until is null or examined_until <= now() - ` + intervalSQL(spacing) + `)`
+	}
+	p := pass{cfg: c.cfg, schema: c.schema}
+	claimed, err := p.exec(ctx, p.touchSQL()+` and `+due+` returning 1`)
+	return len(claimed) > 0, err
+}
+
+// spacing returns the least time between the starts of complete passes, or zero if only Config.Interval applies.
+func (c *Cleaner) spacing(ctx context.Context) (spacing time.Duration, err error) {
+	if !c.spaced {
+		return 0, nil
+	}
+	err = c.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) error {
+		if on, err := c.resumes.On(ctx, conn, c.cfg.Logger); !on { // the same migration adds examined_until
+			return err
+		}
+		periods, err := horizon.ReadPeriods(ctx, conn, c.cfg.Schema)
+		if inForce := periods.InForce(); len(inForce) > 0 {
+			spacing = min(inForce[0]/passesPerPeriod, maxSpacing)
+		}
+		return err
+	})
+	return spacing, err
+}
+
+// touchSQL records that a cleaner is active, and makes the other assignments. Every claim reads the row,
+// and under an old snapshot also its earlier versions, so a pass must write it rarely.
+func (p pass) touchSQL(assignments ...string) string {
+	sql := `update ` + p.schema + `.retention set cleaned_at = now()`
+	for _, assignment := range assignments {
+		sql += ", " + assignment
+	}
+	return fmt.Sprintf(`%s where kind = '%s'`, sql, horizon.Processed)
+}
