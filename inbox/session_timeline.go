@@ -43,7 +43,7 @@ func (s *session) storeStack(ctx context.Context, f consumer.Failure) error {
 		return nil
 	}
 	catalog, err := pgtx.ReadCatalog(ctx, s.conn.Pooled, s.in.cfg.Schema, "failed_messages")
-	if catalog.HasColumn("failed_messages", "stack") && catalog.Can("update (stack)", "failed_messages") {
+	if catalog.Can("update (stack)", "failed_messages") {
 		_, err = s.conn.Pooled.Exec(ctx, s.in.expand(storeStackSQL), s.subscriber, f.Message.ID, pgtext.Sanitize(f.Stack))
 	}
 	return err

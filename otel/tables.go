@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -104,17 +105,17 @@ func (t *tables) read(ctx context.Context) error {
 	defer cancel()
 	names := make([]string, len(t.gauges))
 	for i, g := range t.gauges {
-		names[i] = pgx.Identifier{t.cfg.Schema, g.table}.Sanitize()
+		names[i] = g.table
 	}
-	rows, _ := t.pool.Query(ctx, `select has_table_privilege(to_regclass(name), 'select') is true from unnest($1::text[]) as name`, names)
-	allowed, err := pgx.CollectRows(rows, pgx.RowTo[bool])
+	catalog, err := pgtx.ReadCatalog(ctx, t.pool, t.cfg.Schema, names...)
 	if err != nil {
 		return err
 	}
 	var batch pgx.Batch
-	for i, g := range t.gauges {
-		if allowed[i] || g.table == failedMessages { // required, so let the server report the error
-			batch.Queue(fmt.Sprintf(g.query, names[i], pgx.Identifier{t.cfg.Schema, failedMessages}.Sanitize())).Query(func(rows pgx.Rows) (err error) {
+	for _, g := range t.gauges {
+		if catalog.Can("select", g.table) || g.table == failedMessages { // required, so let the server report the error
+			table := pgx.Identifier{t.cfg.Schema, g.table}.Sanitize()
+			batch.Queue(fmt.Sprintf(g.query, table, pgx.Identifier{t.cfg.Schema, failedMessages}.Sanitize())).Query(func(rows pgx.Rows) (err error) {
 				t.samples, err = pgx.AppendRows(t.samples, rows, g.scan)
 				return err
 			})

@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -43,13 +45,14 @@ func Status(ctx context.Context, pool *pgxpool.Pool, schema string) ([]Backlog, 
 	if err := migrations.CheckFeature(ctx, pool, schema, migrations.Outbox); err != nil {
 		return nil, fmt.Errorf("outbox: %w", err)
 	}
-	schema = pgx.Identifier{cmp.Or(schema, migrations.DefaultSchema)}.Sanitize()
-	var canReadScheduled bool
-	if err := pool.QueryRow(ctx, readableSQL, schema+".outbox_scheduled").Scan(&canReadScheduled); err != nil {
+	schema = cmp.Or(schema, migrations.DefaultSchema)
+	catalog, err := pgtx.ReadCatalog(ctx, pool, schema, outboxrow.ScheduledTable)
+	if err != nil {
 		return nil, fmt.Errorf("outbox: count the backlog: %w", err)
 	}
+	schema = pgx.Identifier{schema}.Sanitize()
 	var scheduled string
-	if canReadScheduled {
+	if catalog.Can("select", outboxrow.ScheduledTable) {
 		scheduled = fmt.Sprintf(scheduledStatusSQL, schema)
 	}
 	rows, _ := pool.Query(ctx, fmt.Sprintf(statusSQL, schema, scheduled), Subscriber)
@@ -82,8 +85,6 @@ from (select destination, aggregatetype as topic, created_at, 'waiting' as state
 	from %[1]s.failed_messages
 	where subscriber_id >= $1::text and subscriber_id < $1::text || '0' and event_id is not null%[2]s) events
 group by 1, 2 order by 1, 2`
-
-const readableSQL = `select coalesce(has_table_privilege(to_regclass($1::text), 'select'), false)`
 
 // A due event counts as waiting, so that Backlog.Oldest shows when no dispatcher moves it.
 const scheduledStatusSQL = `

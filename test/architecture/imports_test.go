@@ -72,7 +72,7 @@ var rules = []rule{
 	{"workers", "internal/status" + postgres},
 	{"internal/operator ui", "internal/operator internal/status workers" + features + postgres},
 	{"cmd/ackafter/...", "internal/operator internal/status ui workers" + features + postgres + kafkaGo},
-	{"otel", "github.com/ackafter/ackafter internal/status brokers operation consumer migrations go.opentelemetry.io/..." + features + pgx},
+	{"otel", "github.com/ackafter/ackafter internal/postgres/pgtx internal/status brokers operation consumer migrations go.opentelemetry.io/..." + features + pgx},
 }
 
 func TestImportsFollowTheRules(t *testing.T) {

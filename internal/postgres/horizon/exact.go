@@ -9,10 +9,11 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/migrations"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
-const firstRunFeature migrations.Feature = "first_run"
+// firstRunGrants is what recordExact needs in addition to pgtx.HorizonGrants.
+var firstRunGrants = pgtx.Grants{"horizons": "insert (first_run)"}
 
 // Exact interprets the retention cutoff for a subscriber with consumer.Config.ExactHorizon. The zero
 // value leaves the cutoff unchanged, which suits every other subscriber.
@@ -43,16 +44,8 @@ func (e Exact) Cutoff(deletedBefore time.Time) time.Time {
 // Other workers replace the row without the time, which errs on the side of late messages.
 func recordExact(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) (time.Time, error) {
 	horizons := pgx.Identifier{schema, "horizons"}.Sanitize()
-	err := migrations.CheckFeature(ctx, tx, schema, firstRunFeature)
-	if errors.Is(err, migrations.ErrOutdated) {
-		return time.Time{}, record(ctx, tx, horizons, p)
-	}
-	if err != nil {
-		return time.Time{}, err
-	}
-
 	var firstRun pgtype.Timestamptz
-	err = tx.QueryRow(ctx, `delete from `+horizons+` where subscriber_id = $1::text returning first_run`,
+	err := tx.QueryRow(ctx, `delete from `+horizons+` where subscriber_id = $1::text returning first_run`,
 		pgx.QueryExecModeExec, p.Subscriber).Scan(&firstRun)
 	if errors.Is(err, pgx.ErrNoRows) {
 		records := pgx.Identifier{schema, "processed_messages"}.Sanitize()

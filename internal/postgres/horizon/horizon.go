@@ -105,7 +105,7 @@ func checkWorker(ctx context.Context, pool *pgxpool.Pool, schema string, p consu
 		switch {
 		case err != nil || p.Subscriber == CheckSubscriber:
 			return err
-		case catalog.Allows(pgtx.HorizonGrants) && p.ExactHorizon:
+		case catalog.Allows(pgtx.Union(pgtx.HorizonGrants, firstRunGrants)) && p.ExactHorizon:
 			*firstRun, err = recordExact(ctx, tx, schema, p)
 			return err
 		case catalog.Allows(pgtx.HorizonGrants):
