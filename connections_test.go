@@ -155,6 +155,37 @@ func TestHandlersGetASecondConnection(t *testing.T) {
 	require.Len(t, f.booked(), 24)
 }
 
+func TestStepsBorrowAConnectionAtTheLimitOfTheServer(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.limitRole(10)
+	f.cfg.ConfigurePool = func(cfg *pgxpool.Config) {
+		cfg.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return true } // notices the terminated connection
+	}
+	app := f.open()
+	keys := f.keys(app)
+	store := app.Steps()
+	require.NoError(t, store.Check(t.Context()))
+	f.MustExec(t, "select pg_terminate_backend(pid) from pg_stat_activity where usename = '%s'")
+	app.Pool().Reset()
+	var all []*pgxpool.Conn
+	f.eventually(func() bool {
+		if conn, err := app.Pool().Acquire(t.Context()); err == nil {
+			all = append(all, conn)
+		}
+		return len(all) == 10
+	})
+	for _, conn := range all {
+		conn.Release()
+	}
+
+	_, err := keys.Do(t.Context(), idempotency.Call{Tenant: "a", Operation: "pay", Key: "1"}, func(ctx context.Context, _ pgx.Tx) (idempotency.Answer, error) {
+		_, err := steps.Do(ctx, store.FromContext(ctx), "charge", func(context.Context, string) (string, error) { return "ch_1", nil })
+		return idempotency.Answer{}, err
+	})
+	require.NoError(t, err)
+}
+
 func TestOperationCanCallItself(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

@@ -236,7 +236,7 @@ func (t *table) exec(ctx context.Context, sql string, args ...any) error {
 func (t *table) withConn(ctx context.Context, run func(context.Context, *pgxpool.Conn) error) error {
 	timeoutCtx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	err := pgtx.WithConn(timeoutCtx, t.pool, func(conn *pgxpool.Conn) error {
+	err := t.withAnyConn(timeoutCtx, func(conn *pgxpool.Conn) error {
 		err := run(timeoutCtx, conn)
 		// This pool always receives the standby warning. pgtx.CheckCommit would also reject a commit
 		// just before a shutdown, which would leave a step started although no call was made.
