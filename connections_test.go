@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -57,7 +58,7 @@ func (f *fixture) keys(app *ackafter.App) *idempotency.Keys {
 
 // limitRole makes the app connect as a role that the server permits n connections.
 func (f *fixture) limitRole(n int) {
-	f.MustExec(f.t, fmt.Sprint("create role %s login password 'test' connection limit ", n))
+	f.MustExec(f.t, "create role %s login password 'test' connection limit "+strconv.Itoa(n))
 	f.t.Cleanup(func() { f.MustExec(f.t, "drop owned by %s; drop role %s") })
 	f.MustExec(f.t, "grant usage on schema %s to %s; grant all on all tables in schema %s to %s; grant all on all sequences in schema %s to %s")
 	u, err := url.Parse(f.cfg.DatabaseURL)
@@ -248,21 +249,28 @@ func TestConnectionsHaveANameAndLimitIdleTransactions(t *testing.T) {
 	f.cfg.ConfigurePool = func(*pgxpool.Config) {}
 	app := f.open()
 	const show = "show idle_in_transaction_session_timeout"
-	limits := make(chan string, 2)
+	limits := make(chan string, 4)
 	for i, timeout := range []time.Duration{0, 10 * time.Minute} {
 		app.Consume(ackafter.Consumer{
 			Name: fmt.Sprint(i), Source: backlog(1),
-			Configure: func(cfg *consumer.Config[pgx.Tx]) { cfg.HandlerTimeout = timeout },
-			Handler: handler(func(ctx context.Context, tx pgx.Tx, _ *consumer.Message) error {
+			Configure: func(cfg *consumer.Config[pgx.Tx]) {
+				cfg.HandlerTimeout = timeout
+				cfg.Attempts = 1
+				cfg.RetryLater = []time.Duration{time.Millisecond}
+			},
+			Handler: handler(func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 				var limit string
 				err := tx.QueryRow(ctx, show).Scan(&limit)
 				limits <- limit
+				if m.Attempt == 1 {
+					return errors.New("a delayed retry has the same limit")
+				}
 				return err
 			}),
 		})
 	}
 	f.start(app)
-	require.ElementsMatch(t, []string{"1min", "20min"}, []string{<-limits, <-limits})
+	require.ElementsMatch(t, []string{"1min", "1min", "20min", "20min"}, []string{<-limits, <-limits, <-limits, <-limits})
 
 	var limit, name string
 	require.NoError(t, app.Pool().QueryRow(t.Context(), show).Scan(&limit))

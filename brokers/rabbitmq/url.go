@@ -68,12 +68,9 @@ func parseURL(raw string) (amqp.URI, error) {
 	if raw == "" {
 		return amqp.URI{}, errors.New("rabbitmq: Config.URL is empty: the format is amqp://user:password@host:port/vhost")
 	}
-	scheme, rest, found := strings.Cut(raw, "://")
-	if !found || strings.ContainsAny(scheme, ":@") { // the :// may be part of a password
-		return amqp.URI{}, errors.New("rabbitmq: Config.URL has no scheme: it must begin with amqp:// or amqps://")
-	}
-	if s := strings.ToLower(scheme); s != "amqp" && s != "amqps" {
-		return amqp.URI{}, fmt.Errorf("rabbitmq: Config.URL has the scheme %q: it must be amqp or amqps", scheme)
+	rest, err := cutScheme(raw)
+	if err != nil {
+		return amqp.URI{}, err
 	}
 	if hasHostList(rest) {
 		return amqp.URI{}, errors.New("rabbitmq: Config.URL has a list of hosts: give each node a complete URL, as in amqp://user:password@host1,amqp://user:password@host2")
@@ -94,6 +91,18 @@ func parseURL(raw string) (amqp.URI, error) {
 		}
 	}
 	return parseParameters(raw, u.Query())
+}
+
+// cutScheme returns raw without its scheme.
+func cutScheme(raw string) (string, error) {
+	scheme, rest, found := strings.Cut(raw, "://")
+	if !found || strings.ContainsAny(scheme, ":@") { // the :// may be part of a password
+		return "", errors.New("rabbitmq: Config.URL has no scheme: it must begin with amqp:// or amqps://")
+	}
+	if s := strings.ToLower(scheme); s != "amqp" && s != "amqps" {
+		return "", fmt.Errorf("rabbitmq: Config.URL has the scheme %q: it must be amqp or amqps", scheme)
+	}
+	return rest, nil
 }
 
 // parseParameters finishes parsing an otherwise valid URL. Query parameters are safe to quote.

@@ -47,3 +47,10 @@ func FuzzParseNodes(f *testing.F) {
 		require.Equal(t, text, nodes[1].uri.Password)
 	})
 }
+
+func TestPasswordIsNotShownAsTheScheme(t *testing.T) {
+	t.Parallel()
+	_, err := parseURL("guest:secret://rest@127.0.0.1")
+	require.ErrorContains(t, err, "has no scheme")
+	require.NotContains(t, err.Error(), "secret")
+}
