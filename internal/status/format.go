@@ -126,12 +126,12 @@ func (s *Subscriber) LagText() string {
 	return Number(*s.Lag)
 }
 
-// DelayText formats DelaySeconds.
+// DelayText formats DelaySeconds, and names the partition if only one is late.
 func (s *Subscriber) DelayText() string {
 	if s.Running == 0 && s.Waiting.N == 0 {
 		return "-"
 	}
-	return Span(seconds(s.DelaySeconds))
+	return Span(seconds(s.DelaySeconds)) + s.onlyDelayed()
 }
 
 // FailingText formats FailureRatio.

@@ -240,10 +240,14 @@ func TestIncidentsAreNamedWithinAMinuteAndDoNotFlap(t *testing.T) {
 			s.fails = func(m *consumer.Message) error {
 				return map[string]error{"1": errors.New("the account is locked")}[m.ID]
 			}
-		}, every: flow(2, 0), states: []string{"warning message_stuck", "critical message_stuck"}, text: "the account is locked"},
+		}, every: flow(2, 0), states: []string{"warning message_stuck"}, text: "the account is locked"},
 		"the handler reports an outage for one message": {before: func(s *service) {
 			s.fails = func(m *consumer.Message) error { return map[string]error{"5": consumer.ErrOutage}[m.ID] }
-		}, every: flow(2, 0), states: []string{"warning message_stuck", "critical message_stuck"}, text: `message "5" has held up`},
+		}, every: flow(2, 0), states: []string{"warning message_stuck"}, text: `message "5" has held up`},
+		"the only message keeps failing": {before: func(s *service) {
+			s.fails = func(*consumer.Message) error { return errors.New("status 500") }
+			s.send("payments", 1, 0)
+		}, states: []string{"critical message_stuck"}, text: "no other has succeeded; the latest error: status 500"},
 		"a crash every 20 s": {every: func(s *service, second int) {
 			if second%20 == 19 {
 				s.restart(true)
@@ -296,5 +300,5 @@ func TestOnlyDelayedPartitionIsNamed(t *testing.T) {
 	w.Delayed = []string{"payments/3"}
 	s := Status{Subscribers: []*Subscriber{sub}}
 	s.judge()
-	require.Contains(t, s.Findings[0].Text, "the oldest message of payments/3 has waited 10m")
+	require.Contains(t, s.Findings[0].Text, "has waited 10m in payments/3")
 }

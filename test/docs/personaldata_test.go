@@ -21,6 +21,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/migrations"
+	"github.com/ackafter/ackafter/steps"
 )
 
 const personalDataPage = "docs/deploying.md"
@@ -52,6 +53,10 @@ func TestErasureRemovesOnePersonAndKeepsDeduplication(t *testing.T) {
 	for id, person := range map[string]string{"1": ann, "2": bob} {
 		storeDiscardedMessage(t, db, id, person)
 		require.NoError(t, request(t, keys, id, person))
+		require.NoError(t, charge(t, db, id, func() string { return person }))
+		_, err := db.Exec(t.Context(), `insert into ackafter.workers (subscriber_id, id, kind, host, pid, version, state, seen_at, report)
+values ('billing', $1, 'runner', '', 0, '', 'stopped', now() - interval '1 min', jsonb_build_object('last_error', $2::text))`, id, person)
+		require.NoError(t, err)
 	}
 
 	scripts := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(page(t, personalDataPage), -1)
@@ -63,7 +68,7 @@ func TestErasureRemovesOnePersonAndKeepsDeduplication(t *testing.T) {
 		return shell{t, root}.run(`psql "$DATABASE_URL" -At -v ON_ERROR_STOP=1 -v person="$PERSON" -f "$FILE"`,
 			"DATABASE_URL="+database, "PERSON="+person, "FILE="+file).wait()
 	}
-	const copies = "discarded_messages|1\noperator_actions|1\ntimeline|1\napi_idempotency|1\n"
+	const copies = "api_idempotency|1\ndiscarded_messages|1\noperator_actions|1\nsteps|1\ntimeline|1\nworkers|1\n"
 	require.Contains(t, run(find, ann), copies)
 
 	run(erase, ann)
@@ -73,6 +78,7 @@ func TestErasureRemovesOnePersonAndKeepsDeduplication(t *testing.T) {
 	require.Contains(t, run(find, bob), copies)
 	require.ErrorIs(t, request(t, keys, "1", ann), idempotency.ErrGone)
 	require.NoError(t, request(t, keys, "2", bob))
+	require.ErrorContains(t, charge(t, db, "1", func() string { panic("the call is repeated") }), "stored result")
 	require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		verdict, err := inbox.Once(t.Context(), tx, inbox.Delivery{Subscriber: "billing", ID: "1"})
 		assert.Equal(t, consumer.Duplicate, verdict)
@@ -99,7 +105,16 @@ values ('billing', $1::text, 'permanent', 'invalid', 1, '', '', $2, '{}', '{}', 
 func request(t *testing.T, keys *idempotency.Keys, key, person string) error {
 	call := idempotency.Call{Tenant: "shop", Operation: "sign-up", Key: key}
 	_, err := keys.Do(t.Context(), call, func(context.Context, pgx.Tx) (idempotency.Answer, error) {
-		return idempotency.Answer{Status: 201, Body: []byte(person)}, nil
+		return idempotency.Answer{Status: 201, Body: []byte(person), ResourceID: person}, nil
 	})
+	return err
+}
+
+// charge makes an external call, whose result is stored.
+func charge(t *testing.T, db pgtest.DB, id string, call func() string) error {
+	store, err := steps.New(db.Pool, steps.Config{})
+	require.NoError(t, err)
+	defer store.Close()
+	_, err = steps.Do(t.Context(), store.Of("order", id), "charge", func(context.Context, string) (string, error) { return call(), nil })
 	return err
 }
