@@ -11,25 +11,40 @@ import (
 // A missing row does not prove that no call was made: a restore may have lost it, retention may have
 // deleted it, or the caller may have named the wrong scope. Only the step's first key can be recovered.
 
-// recoverLostCall gives a step without a row an unknown outcome, if the message may have run before a
-// restore. The row is committed, so that later attempts and operators see the same state.
+// recoverLostCall gives a step an unknown outcome if the message may have run before a restore, and
+// may have made a call then. The row is committed, so that later attempts and operators see that state.
 func (s *step) recoverLostCall(ctx context.Context) error {
 	m, replayed := replay.From(ctx)
 	if !replayed {
 		return nil
 	}
 	_, err := s.table.update(ctx, s.id, func(r *row) error {
-		if r.revision != 0 {
+		switch {
+		case r.revision == 0:
+			s.input.storeIn(r)
+		case r.state == unsent && r.lastError != "" && s.input.mismatch(r) == nil: // Resolve clears the error
+			r.addUser(userOf(origin.FromContext(ctx), s.table.location))
+		default:
 			return nil
 		}
 		s.formatKey(r)
-		s.input.storeIn(r)
 		s.backdate(r, m.Time)
 		s.awaitUse(r, done)
 		r.lastError = "the message may have run before the database was restored"
 		return s.table.save(ctx, r, started)
 	})
 	return err
+}
+
+// recoverLostCompensation is recoverLostCall for a compensation that is due, unless an operator has said so.
+func (s *step) recoverLostCompensation(ctx context.Context, r *row) error {
+	m, replayed := replay.From(ctx)
+	if !replayed || r.compensationSent() || r.lastError == compensationDueWithKey+r.undoKey() {
+		return nil
+	}
+	r.lastError = compensationSent + r.undoKey()
+	s.backdate(r, m.Time)
+	return s.table.save(ctx, r, undoing)
 }
 
 // backdate describes in r a call that may have been made at the given time. If that is unknown, the

@@ -102,6 +102,16 @@ func TestReplayedMessage(t *testing.T) {
 		o.NoError(o.undoIn(aged(time.Hour), o.scope, nil, finds(true)))
 		o.requireState("undone", 0, 1)
 	})
+	run("does not trust a failure to connect from before the backup", func(o *order) {
+		o.Error(o.do(fails(steps.NotSent(io.EOF)), steps.WithoutKeys()))
+		o.ErrorIs(o.doIn(aged(time.Hour), o.scope, charges, steps.WithoutKeys()), steps.ErrUncertain)
+		o.NoError(o.resolve(`"ch_1"`))
+		o.Error(o.undo(steps.NotSent(io.EOF), steps.WithoutKeys()))
+		o.ErrorIs(o.undoIn(aged(time.Hour), o.scope, nil, steps.WithoutKeys()), steps.ErrUncertain)
+		o.NoError(o.resolve(`"ch_1"`), "the refund is still due")
+		o.NoError(o.undoIn(aged(time.Hour), o.scope, nil, steps.WithoutKeys()))
+		o.requireState("undone", 1, 2)
+	})
 	for refunds, found := range []bool{true, false} {
 		run("asks for a compensation that the restore may have lost", func(o *order) {
 			o.NoError(o.do(charges))

@@ -82,6 +82,7 @@ func (s *step) resolveNoEffect(ctx context.Context, r *row) error {
 		r.lastError = ""
 		return s.table.save(ctx, r, undone)
 	}
+	r.lastError = ""
 	r.rotateKey()
 	return s.table.save(ctx, r, unsent)
 }

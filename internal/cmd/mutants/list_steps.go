@@ -49,6 +49,8 @@ var stepsMutants = []mutant{
 		"if r.result != nil {", "if false {", "./steps", "UndoWithoutARow"},
 	{"steps: a replayed message trusts a missing row", "steps/missing.go",
 		"if !replayed {", "if !replayed || true {", "./steps", "ReplayedMessage"},
+	{"steps: a replayed message trusts a compensation that is due", "steps/undo.go",
+		"s.recoverLostCompensation(ctx, r); err != nil", "error(nil); err != nil", "./steps", "ReplayedMessage"},
 	{"steps: an expired key gets the old result", "steps/input.go",
 		"case in.keyReused(r):", "case false:", "./steps", "ExpiredKey"},
 	{"steps: the input changes while a call may arrive", "steps/do.go",
