@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/operation"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/workers"
 )
@@ -150,14 +151,19 @@ func TestPausedLocalConsumerLeavesItsEventsInTheOutbox(t *testing.T) {
 func TestLocalEventOfAReplayedMessageMayHaveRunBefore(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
+	marked := consumer.Headers{{Key: replay.Header, Value: []byte("true")}}
 	f.startLocal(func(ctx context.Context, m *consumer.Message) error {
 		if _, replayed := replay.From(ctx); replayed != (m.ID == "a-2") {
 			return consumer.Permanent(errors.New("wrong mark"))
 		}
+		other := &consumer.Message{ID: "b-1", Headers: marked} // as in a BatchHandler
+		if _, replayed := replay.From(operation.WithMessage(ctx, other)); !replayed {
+			return consumer.Permanent(errors.New("no mark"))
+		}
 		return nil
 	})
 	f.command(nil, "a-1")
-	f.command(func(e *outbox.Event) { e.Headers = consumer.Headers{{Key: replay.Header, Value: []byte("true")}} }, "a-2")
+	f.command(func(e *outbox.Event) { e.Headers = marked }, "a-2")
 	f.eventually(func() bool { return f.inOutbox() == 0 })
 	require.Equal(t, []string{"a-1", "a-2"}, f.booked())
 }

@@ -50,23 +50,34 @@ func maySkipUntyped(ctx context.Context) bool {
 }
 
 func (c *messageContext) Value(key any) any {
-	switch key.(type) {
+	switch key := key.(type) {
 	case origin.Key:
 		return c
 	case scopeKey:
 		return c.handlerScope
 	case replay.Key:
-		if c.m != nil && replay.EndsFrom(c.Context).Covers(c.m.Position) {
-			return replay.Message{Time: sentAt(c.m)}
+		if replayed, ok := c.replayOf(c.m); ok {
+			return replayed
 		}
-		if c.m != nil && c.m.Headers.Get(replay.Header) != "" {
-			// A local consumer has gone back in time with the writer. The time of the lost copy is unknown.
-			if _, local := optional[sourcelink.Local](c.source.source); local {
-				return replay.Message{}
-			}
+	case replay.KeyOf[*Message]:
+		if replayed, ok := c.replayOf(key.Message); ok {
+			return replayed
 		}
 	}
 	return c.Context.Value(key)
+}
+
+// replayOf reports whether m, which may be nil, may have run before a restore.
+func (c *messageContext) replayOf(m *Message) (_ replay.Message, ok bool) {
+	switch {
+	case m == nil:
+	case replay.EndsFrom(c.Context).Covers(m.Position):
+		return replay.Message{Time: sentAt(m)}, true
+	case m.Headers.Get(replay.Header) != "":
+		// A local consumer has gone back in time with the writer. The time of the lost copy is unknown.
+		_, ok = optional[sourcelink.Local](c.source.source)
+	}
+	return replay.Message{}, ok
 }
 
 // Origin implements origin.Source.

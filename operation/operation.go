@@ -17,6 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/origin"
+	"github.com/ackafter/ackafter/internal/replay"
 )
 
 // Header is the message header that carries an operation ID. A message whose header is missing or is
@@ -30,6 +31,9 @@ func ID(ctx context.Context) string { return origin.FromContext(ctx).Operation }
 // WithMessage returns the context for the events and steps of m in a consumer.BatchHandler.
 // The context of any other handler already belongs to its message.
 func WithMessage(ctx context.Context, m *consumer.Message) context.Context {
+	if replayed, ok := ctx.Value(replay.KeyOf[*consumer.Message]{Message: m}).(replay.Message); ok {
+		ctx = replay.With(ctx, replayed)
+	}
 	header, _ := m.Headers.Lookup(Header)
 	return origin.NewContext(ctx, origin.OfMessage(origin.FromContext(ctx).Name, m.Topic, m.ID, header))
 }

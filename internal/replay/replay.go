@@ -24,6 +24,9 @@ type Message struct {
 // Key is the context key of a Message.
 type Key struct{}
 
+// KeyOf is the context key of the Message for one consumer.Message of a batch.
+type KeyOf[M any] struct{ Message M }
+
 // With returns a context for the handler of m.
 func With(ctx context.Context, m Message) context.Context {
 	return context.WithValue(ctx, Key{}, m)
