@@ -37,6 +37,9 @@ func charge(ctx context.Context, store *steps.Store, client *http.Client, defect
 		}
 		return response.StatusCode, response.Body.Close()
 	}
+	if defect == "scope" { // the charge belongs to another message
+		return steps.Undo(ctx, store.FromContext(ctx), "charge", func(context.Context, string, int) error { return nil })
+	}
 	_, err := steps.Do(ctx, store.FromContext(ctx), "charge", call)
 	if defect == "loop" {
 		_, err = steps.Do(ctx, store.FromContext(ctx), "charge", call)
@@ -83,6 +86,7 @@ func TestBothKitsReportDefectiveSteps(t *testing.T) {
 	for kit, scenario := range map[string]string{"idempotencytest": "provider_response_lost", "consumertest": "fault/provider_response_lost"} {
 		for defect, report := range map[string]string{
 			"none": "", "random": "Idempotency-Key", "ignored": "Idempotency-Key", "refuse": "stored as refused", "loop": "step name used twice.*",
+			"scope": "own scope has no steps",
 		} {
 			t.Run(kit+"/"+defect, func(t *testing.T) {
 				t.Parallel()
