@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/outbox"
 )
 
 // This worker books each payment once, and in order per account.
@@ -30,6 +31,30 @@ func Example() {
 	payments := kafka.Group(strings.Split(os.Getenv("KAFKA_BROKERS"), ","), "billing", "payments")
 	app.Consume(ackafter.Consumer{Name: "billing", Source: payments, Handler: consumer.JSON(book)})
 	err = app.Run(ctx)
+	app.Close()
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// This service hands itself a command, which survives a crash, without a broker.
+func ExampleApp_Local() {
+	ship := func(ctx context.Context, tx pgx.Tx, orderID string) error {
+		return inbox.ExecOne(ctx, tx, `insert into shipments values ($1)`, orderID)
+	}
+
+	ctx := context.Background()
+	app, err := ackafter.Open(ctx, ackafter.Config{DatabaseURL: os.Getenv("DATABASE_URL"), Keep: 30 * 24 * time.Hour})
+	if err != nil {
+		log.Fatal(err)
+	}
+	app.Consume(ackafter.Consumer{Name: "shipping", Source: app.Local("shipping"), Handler: consumer.JSON(ship)})
+	err = pgx.BeginFunc(ctx, app.Pool(), func(tx pgx.Tx) error { // or the transaction of a request
+		return outbox.Write(ctx, tx, outbox.Event{Destination: "shipping", Topic: "orders", Key: "1042", Body: []byte(`"1042"`)})
+	})
+	if err == nil {
+		err = app.Run(ctx)
+	}
 	app.Close()
 	if err != nil {
 		log.Fatal(err)

@@ -64,13 +64,11 @@ func (r registrations) checkDestinations() error {
 		consumers := r.localConsumers(p.Destination)
 		_, isLocal := localDestination(p.Publisher)
 		switch {
-		case len(consumers) > 1:
-			errs = append(errs, fmt.Errorf("ackafter: the local destination %q has the consumers %q, so each event would reach only one of them: "+
-				"give each its own destination and write an event to both, or combine their handlers with consumer.Mux", p.Destination, consumers))
+		case consumers > 1: // checkSubscriptions reports that
 		case slices.ContainsFunc(r.publishers[i+1:], sameDestination):
 			errs = append(errs, fmt.Errorf("ackafter: two publishers have the destination %q, so each event would reach only one of them: "+
 				"give each call of App.Publish or App.Local its own outbox.Config.Destination", p.Destination))
-		case isLocal && len(consumers) == 0:
+		case isLocal && consumers == 0:
 			errs = append(errs, fmt.Errorf("ackafter: the local destination %q has no consumer: pass the result of App.Local to App.Consume "+
 				"as Consumer.Source, and give any wrapper the method Unwrap() consumer.Source", p.Destination))
 		}
@@ -78,12 +76,12 @@ func (r registrations) checkDestinations() error {
 	return errors.Join(errs...)
 }
 
-// localConsumers returns the names of the consumers that read a destination.
-func (r registrations) localConsumers(destination string) (names []string) {
+// localConsumers counts the consumers that read a destination.
+func (r registrations) localConsumers(destination string) (n int) {
 	for _, c := range r.consumers {
 		if own, ok := localDestination(c.Source); ok && own == destination {
-			names = append(names, c.Name)
+			n++
 		}
 	}
-	return names
+	return n
 }

@@ -181,11 +181,11 @@ func TestLocalDestinationNeedsOneConsumer(t *testing.T) {
 			source := app.Local("jobs")
 			app.Consume(f.consumer("first", source))
 			app.Consume(f.consumer("second", source))
-		}, "its own destination"},
+		}, "or destination"},
 		"two sources": {func(app *ackafter.App) {
 			app.Consume(f.consumer("first", app.Local("jobs")))
 			app.Consume(f.consumer("second", app.Local("jobs")))
-		}, "its own destination"},
+		}, "or destination"},
 		"also a broker": {func(app *ackafter.App) {
 			app.Consume(f.consumer("first", app.Local("jobs")))
 			app.Publish(memory.NewPublisher(memory.New()), func(c *outbox.Config) { c.Destination = "jobs" })

@@ -16,7 +16,7 @@ func checkSubscriptions(consumers []Consumer) error {
 		for _, subscription := range subscriptionsOf(c.Source) {
 			if other, taken := readers[subscription]; taken && other != c.Name {
 				return fmt.Errorf("ackafter: the consumers %q and %q both read the %s, so each would miss the messages that the other gets: "+
-					"give each its own group, queue or webhook name, or combine their handlers in one consumer", other, c.Name, subscription)
+					"give each its own group, queue, webhook name or destination, or combine their handlers in one consumer", other, c.Name, subscription)
 			}
 			readers[subscription] = c.Name
 		}

@@ -54,7 +54,7 @@ func (w *watch) checkReaders(ctx context.Context, subscription string, bySubscri
 		for other := range bySubscriber {
 			if own && other != name {
 				w.warn(ctx, "another subscriber competes for the messages of this one, so each misses those that the other gets: "+
-					"give each its own group, queue or webhook name",
+					"give each its own group, queue, webhook name or destination",
 					"ackafter.subscriber", name, "other", other, "subscription", subscription)
 			}
 		}

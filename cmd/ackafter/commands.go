@@ -46,7 +46,7 @@ func commands() []command {
 		{"webhooks status", "", "count webhooks waiting for a worker", status(operator.Webhooks)},
 		{"requests status", "", "list accepted requests that have no final response", status(operator.Requests)},
 		{"steps status", "", "list external calls whose outcome is unknown", status(operator.Steps)},
-		{"steps orphans", "[ID]", "list or undo calls whose request has not committed", orphans},
+		{"steps orphans", "[ID]", "list or undo calls whose work has not committed", orphans},
 		{"steps show", "ID", "list all steps of a message or request, including finished ones", showSteps},
 		{"steps resolve", "ID", "record the outcome of an external call", resolveStep},
 		{"steps reset", "ID", "allow a finished call to be made again with a new key", resetStep},

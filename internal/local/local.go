@@ -59,6 +59,11 @@ func (q *Queue) serve(ctx context.Context, source *push.Source) (err error) {
 // LocalDestination implements sourcelink.Local.
 func (q *Queue) LocalDestination() string { return q.destination }
 
+// Subscriptions implements sourcelink.SubscriptionLister.
+func (q *Queue) Subscriptions() []string {
+	return []string{fmt.Sprintf("local destination %q", q.destination)}
+}
+
 // Check implements consumer.Checker.
 func (q *Queue) Check(ctx context.Context, p consumer.Plan) error {
 	q.window.Store(int64(p.Buffer))

@@ -39,6 +39,8 @@ const (
 	EventsWaiting   Code = "events_waiting"
 	WebhooksWaiting Code = "webhooks_waiting"
 	OpenSteps       Code = "open_steps"
+	Orphans         Code = "orphans"
+	RequestsPending Code = "requests_pending"
 	TimersWaiting   Code = "timers_waiting"
 	OffsetsSkipped  Code = "offsets_skipped"
 	RetentionIdle   Code = "retention_idle"
@@ -107,6 +109,7 @@ const (
 	retriesOverdue  = 15 * time.Minute
 	pauseWarning    = time.Hour
 	stepsWarning    = 15 * time.Minute
+	requestsWarning = time.Hour
 	vacuumWarning   = time.Hour
 	cleanerWarning  = 48 * time.Hour
 )

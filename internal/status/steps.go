@@ -3,18 +3,9 @@ package status
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/ackafter/ackafter/internal/postgres/steprow"
 )
-
-// The codes of the findings about work that has begun and that no worker will finish.
-const (
-	Orphans         Code = "orphans"
-	RequestsPending Code = "requests_pending"
-)
-
-const requestsWarning = time.Hour
 
 const openStepsSQL = `select count(*), min(started_at), count(*) = $1::int8 from (select started_at from {schema}.steps
 	where finished_at is null and (busy_until < now()) is not false order by started_at limit $1::int8) oldest having count(*) > 0`

@@ -58,7 +58,7 @@ var stepsMutants = []mutant{
 	{"local: an event is confirmed before it is settled", "internal/local/local.go",
 		"if o.settled {", "if true {", ".", "PausedLocalConsumer"},
 	{"local: a destination needs no consumer", "local.go",
-		"case isLocal && len(consumers) == 0:", "case isLocal && false:", ".", "LocalDestinationNeeds"},
+		"case isLocal && consumers == 0:", "case isLocal && false:", ".", "LocalDestinationNeeds"},
 	{"consumertest: a missing Input passes", "consumer/consumertest/scenario_change.go",
 		"if len(missing) > 0 {", "if false {", "./consumer/consumertest", "DefectiveHandlersAreReported/missing_Input"},
 }
