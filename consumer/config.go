@@ -16,7 +16,6 @@ import (
 
 // Config configures a [Runner]. Subscriber, Source, Inbox and either Handler or Batch are
 // required. All other fields have safe defaults. Functions must be safe for concurrent use.
-// docs/configuration.md summarizes the fields, in the same groups.
 type Config[Tx any] struct {
 	// --- What to run ---
 
@@ -44,7 +43,7 @@ type Config[Tx any] struct {
 	// --- Identity and order ---
 
 	// MessageID returns the ID by which duplicates are recognized. The ID should come from the
-	// producer and stay the same when it resends; see docs/message-ids.md. Nil means BrokerID,
+	// producer and stay the same when it resends; see docs/messages.md. Nil means BrokerID,
 	// in which case Run fails for Kafka, which has no ID property.
 	MessageID IDFunc
 

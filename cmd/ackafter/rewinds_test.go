@@ -31,4 +31,11 @@ from (values ('billing', 'payments', 'waiting'), ('billing', 'refunds', 'waiting
 	s.requireOutput(0, "rewinds confirm --subscriber billing --yes", "Confirmed rewinds: 1")
 	require.Equal(t, 1, waiting(), "the other subscriber still waits")
 	require.Regexp(t, `on-call.*billing.*rewind of payments/0 in group "shop" from offset 200 to 100`, s.run(0, "history"))
+
+	s.requireOutput(2, "rewinds skip --subscriber stock", "stay lost")
+	s.requireOutput(1, "rewinds skip --subscriber stock --gaps --yes", "ackafter rewinds list")
+	s.requireOutput(0, "rewinds skip --subscriber stock --yes", "Skipped rewinds: 1")
+	require.Equal(t, 200, s.Int(t, "select next_offset from %s.checkpoints where subscriber_id = 'stock'"))
+	s.requireOutput(0, "rewinds release --subscriber billing --yes", "Released partitions: 2")
+	s.requireOutput(0, "rewinds", "No rewind is pending")
 }

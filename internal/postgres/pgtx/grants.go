@@ -145,6 +145,7 @@ func serviceComponents() []Component {
 			Optional: map[string]Grants{
 				"slow targets":                         OutboxLeaseGrants,
 				"publishing scheduled events":          DueEventGrants,
+				"holding timers after a restore":       ViewRewindsGrants,
 				"the sequence check of retried events": KeepOrderGrants,
 				"heartbeats":                           HeartbeatGrants,
 			},
