@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -67,7 +68,7 @@ func TestKafkaReaderCommitsAnOldMessageAfterARebalance(t *testing.T) {
 		}
 		stopSecond := w.worker(w.note)
 		taken := -1
-		w.eventually("the second worker has a whole partition", func() bool {
+		poll.Until(w.t, "the second worker has a whole partition", func() bool {
 			for p, offset := range w.committed() {
 				if offset == perPartition {
 					taken = p
@@ -75,7 +76,7 @@ func TestKafkaReaderCommitsAnOldMessageAfterARebalance(t *testing.T) {
 			}
 			return taken >= 0
 		})
-		w.eventually("all is committed", func() bool {
+		poll.Until(w.t, "all is committed", func() bool {
 			committed := w.committed()
 			if committed[taken] != perPartition {
 				t.Errorf("the offset of the partition that was taken over went back to %d", committed[taken])
@@ -168,16 +169,5 @@ func (w *topic) requireCommitted(partition int, want int64) {
 	w.t.Helper()
 	if got := w.committed()[partition]; got != want {
 		w.t.Errorf("the committed offset is %d, and used to be %d", got, want)
-	}
-}
-
-func (w *topic) eventually(what string, is func() bool) {
-	w.t.Helper()
-	for !is() {
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-w.ctx.Done():
-			w.t.Fatalf("never: %s", what)
-		}
 	}
 }

@@ -43,7 +43,7 @@ type fixture struct {
 func newFixture(t *testing.T, cfg inbox.Config) *fixture {
 	t.Helper()
 	t.Parallel()
-	return fixtureOn(t, pgtest.ForMessages(t, pgtest.URL(t)), cfg)
+	return fixtureOn(t, pgtest.New(t), cfg)
 }
 
 func fixtureOn(t *testing.T, db *pgtest.DB, cfg inbox.Config) *fixture {

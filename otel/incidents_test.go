@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"sync"
@@ -26,6 +25,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/porttest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/ui"
@@ -170,9 +170,7 @@ func (s *stage) awaitFiring(labels string, began time.Time) {
 func TestStatusUIAndAlertsAgree(t *testing.T) {
 	t.Parallel()
 	servers.RequireProgram(t, "prometheus")
-	cli := filepath.Join(t.TempDir(), "ackafter")
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-C", "..", "-ldflags=-w", "-o", cli, "./cmd/ackafter").CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	cli := subprocess.Build(t, "..", "./cmd/ackafter")
 
 	for _, broker := range testmain.Variants(0, []string{"RabbitMQ", "Kafka"}) {
 		t.Run(broker, func(t *testing.T) {

@@ -25,6 +25,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
 )
@@ -55,7 +56,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Parallel()
-	return fixtureOn(t, pgtest.ForMessages(t, pgtest.URL(t)))
+	return fixtureOn(t, pgtest.New(t))
 }
 
 func fixtureOn(t *testing.T, db *pgtest.DB) *fixture {
@@ -173,10 +174,7 @@ func (s *fixture) store() *failures.Store {
 
 func (s *fixture) await(what string, ok func() bool) {
 	s.t.Helper()
-	ticks := time.Tick(20 * time.Millisecond)
-	for end := time.Now().Add(waitTimeout); !ok(); {
-		require.True(s.t, (<-ticks).Before(end), "timed out waiting for %s", what)
-	}
+	poll.Until(s.t, what, ok)
 }
 
 func (s *fixture) awaitRows(n int, from string) {

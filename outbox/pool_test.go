@@ -43,7 +43,7 @@ func TestReadOnlyConnectionsAreReplaced(t *testing.T) {
 		return config
 	}
 	primary := start(servers.PostgreSQLConfig{})
-	s := fixtureOn(t, pgtest.ForMessages(t, primary.ConnString()))
+	s := fixtureOn(t, pgtest.On(t, primary.ConnString()))
 	s.write(lane("t", "0")...)
 	standby := start(servers.PostgreSQLConfig{Primary: primary.Host + ":" + strconv.Itoa(int(primary.Port))})
 	var writable atomic.Bool

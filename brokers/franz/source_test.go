@@ -19,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -50,7 +51,7 @@ func lags(s *franz.Source) map[int]int64 {
 
 func awaitCommit(topic *kafkatest.Topic, offset int64) {
 	topic.T.Helper()
-	kafkatest.Eventually(topic.T, "the offset is committed", func() bool { return topic.Committed(0) == offset })
+	poll.Until(topic.T, "the offset is committed", func() bool { return topic.Committed(0) == offset })
 }
 
 // Guarantee: I6.
@@ -111,12 +112,12 @@ func TestKeptPartitionsContinueDuringRebalance(t *testing.T) {
 		})
 	}()
 	defer func() { cancel(); require.NoError(t, <-done) }()
-	kafkatest.Eventually(t, "both partitions are assigned", func() bool { return len(lags(source)) == 2 })
+	poll.Until(t, "both partitions are assigned", func() bool { return len(lags(source)) == 2 })
 	start(t, topic)
 	<-revoked
 	topic.Send(0, "a")
 	topic.Send(1, "b")
-	kafkatest.Eventually(t, "the kept partition is read", func() bool { return len(received) == 1 })
+	poll.Until(t, "the kept partition is read", func() bool { return len(received) == 1 })
 }
 
 func TestStaticMemberRestartsWithoutRebalance(t *testing.T) {
@@ -128,9 +129,9 @@ func TestStaticMemberRestartsWithoutRebalance(t *testing.T) {
 	a, b := member("a"), member("b")
 	require.NoError(t, a.Check(t.Context(), consumer.Plan{}))
 	stays := kafkatest.StartSource(t, a)
-	kafkatest.Eventually(t, "the first member leads", func() bool { return len(lags(a)) == 2 })
+	poll.Until(t, "the first member leads", func() bool { return len(lags(a)) == 2 })
 	restarts := kafkatest.StartSource(t, b)
-	kafkatest.Eventually(t, "each has a partition", func() bool { return len(lags(a)) == 1 && len(lags(b)) == 1 })
+	poll.Until(t, "each has a partition", func() bool { return len(lags(a)) == 1 && len(lags(b)) == 1 })
 	topic.Send(0, "x")
 	topic.Send(1, "x")
 	held := stays.Next()
@@ -162,7 +163,7 @@ func TestFullPartitionBlocksNoOther(t *testing.T) {
 	}
 	require.Equal(t, map[int]int64{0: backlog, 1: 0}, lags(source))
 	topic.Send(0, "more")
-	kafkatest.Eventually(t, "the lag grows while the partition is paused", func() bool { return lags(source)[0] == backlog+1 })
+	poll.Until(t, "the lag grows while the partition is paused", func() bool { return lags(source)[0] == backlog+1 })
 	held.Ack()
 	for offset := 1; offset < backlog; offset++ {
 		d := w.Next()
@@ -282,7 +283,7 @@ func TestHealthNamesAPatternWithoutTopics(t *testing.T) {
 	topic := kafkatest.New(t, kafkatest.Brokers(t), 1)
 	source := newSource(t, config(topic, kgo.ConsumeRegex(), kgo.ConsumeTopics("^"+topic.Name+"-missing")))
 	kafkatest.StartSource(t, source)
-	kafkatest.Eventually(t, "Health names the pattern", func() bool { return strings.Contains(source.Health().Error(), "-missing") })
+	poll.Until(t, "Health names the pattern", func() bool { return strings.Contains(source.Health().Error(), "-missing") })
 }
 
 func TestInvalidSeeds(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // deadLetters returns dead letters that are closed at the end of the test.
@@ -41,7 +42,7 @@ func publishDead(t *testing.T, d *kafka.DeadLetter, m *consumer.Message) error {
 // moment.
 func publishSoon(t *testing.T, d *kafka.DeadLetter, m *consumer.Message) {
 	t.Helper()
-	kafkatest.Eventually(t, "the dead letter is written", func() bool { return publishDead(t, d, m) == nil })
+	poll.Until(t, "the dead letter is written", func() bool { return publishDead(t, d, m) == nil })
 }
 
 // The whole record is preserved, including the difference between null and empty.
@@ -171,7 +172,7 @@ func TestDeadLetterRefused(t *testing.T) {
 		t.Errorf("got %v, want ErrRefused only", err)
 	}
 	dead.Configure("cleanup.policy", "compact")
-	kafkatest.Eventually(t, "a message without a key is refused", func() bool {
+	poll.Until(t, "a message without a key is refused", func() bool {
 		return errors.Is(publishDead(t, d, &consumer.Message{Body: []byte("x")}), consumer.ErrRefused)
 	})
 }

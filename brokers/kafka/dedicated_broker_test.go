@@ -19,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/porttest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
@@ -209,11 +210,11 @@ func (b *privateBroker) testRestart(t *testing.T, stop func(context.Context) err
 	w := kafkatest.Start(t, topic.Config())
 	w.Want("before")
 	held := w.Next()
-	kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
+	poll.Until(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
 	if err := stop(ctx); err != nil {
 		t.Fatal(err)
 	}
-	kafkatest.Eventually(t, "unhealthy, with the cause", func() bool {
+	poll.Until(t, "unhealthy, with the cause", func() bool {
 		err := w.Source.Health()
 		return err != nil && errors.Is(err, consumer.ErrOutage) && strings.Contains(err.Error(), "refused")
 	})
@@ -226,5 +227,5 @@ func (b *privateBroker) testRestart(t *testing.T, stop func(context.Context) err
 	}
 	topic.Send(1, "after")
 	w.Want("after")
-	kafkatest.Eventually(t, "healthy", func() bool { return w.Source.Health() == nil })
+	poll.Until(t, "healthy", func() bool { return w.Source.Health() == nil })
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestCodecs(t *testing.T) {
@@ -99,7 +100,7 @@ func TestAppendTime(t *testing.T) {
 	before := time.Now().Add(-time.Second)
 	w := kafkatest.Start(t, topic.Config())
 	var d kafkatest.Delivery
-	kafkatest.Eventually(t, "the broker has taken the setting in", func() bool {
+	poll.Until(t, "the broker has taken the setting in", func() bool {
 		topic.Write(0, 0, kafkago.Message{Value: []byte("m"), Time: time.UnixMilli(1000)})
 		d = w.Next()
 		return d.Raw.(*kafka.Record).AppendTime
@@ -124,7 +125,7 @@ func TestWindow(t *testing.T) {
 		w.Want(fmt.Sprint(i + 1))
 	}
 	// The window is full, so only settling the first message frees space.
-	kafkatest.Eventually(t, "the partition stands at the end of its window", func() bool {
+	poll.Until(t, "the partition stands at the end of its window", func() bool {
 		p := w.Source.Partitions()
 		return len(p) == 1 && p[0].Position == 5 && p[0].Settled == 0 && p[0].HighWatermark == 30 && p[0].Lag == 30
 	})
@@ -132,8 +133,8 @@ func TestWindow(t *testing.T) {
 	for i := range 25 {
 		w.Want(fmt.Sprint(i + 5))
 	}
-	kafkatest.Eventually(t, "everything is committed", func() bool { return topic.Committed(0) == 30 })
-	kafkatest.Eventually(t, "the partition is healthy", func() bool {
+	poll.Until(t, "everything is committed", func() bool { return topic.Committed(0) == 30 })
+	poll.Until(t, "the partition is healthy", func() bool {
 		p := w.Source.Partitions()[0]
 		return p.Lag == 0 && p.Committed == 30 && p.Reason == ""
 	})

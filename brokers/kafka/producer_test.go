@@ -16,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // interceptor passes the first request that contains "intercept" to a function, and then fails as
@@ -46,7 +47,7 @@ func interceptedPublisher(t *testing.T, topic *kafkatest.Topic, take func([]byte
 		defer p.Close() // the sequence must outlive the connections
 		return p.Publish(ctx, []*consumer.Message{{ID: "id", Topic: topic.Name, Key: []byte("k"), Body: []byte(body)}})
 	}
-	kafkatest.Eventually(t, "the first event is published", func() bool { return publish(t.Context(), "first") == nil })
+	poll.Until(t, "the first event is published", func() bool { return publish(t.Context(), "first") == nil })
 	return publish
 }
 

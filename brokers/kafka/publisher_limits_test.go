@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // publisherThrough returns a publisher whose connections pass through wrap.
@@ -134,6 +135,6 @@ func TestNoRequestIsWrittenToAThrottledConnection(t *testing.T) {
 	for i := range 5 * partitions {
 		events = append(events, &consumer.Message{ID: strconv.Itoa(i), Topic: topic.Name, Key: []byte(strconv.Itoa(i))})
 	}
-	kafkatest.Eventually(t, "every partition accepts events", func() bool { return p.Publish(t.Context(), events) == nil })
+	poll.Until(t, "every partition accepts events", func() bool { return p.Publish(t.Context(), events) == nil })
 	require.Zero(t, whileMuted.Load())
 }

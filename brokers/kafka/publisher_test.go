@@ -11,6 +11,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // publishEvent retries while the new topic has no leader.
@@ -20,7 +21,7 @@ func publishEvent(t *testing.T, topic *kafkatest.Topic, m *consumer.Message) {
 	require.NoError(t, err)
 	defer p.Close()
 	m.ID, m.Topic = "event", topic.Name
-	kafkatest.Eventually(t, "the event is published", func() bool {
+	poll.Until(t, "the event is published", func() bool {
 		errs := p.Publish(t.Context(), []*consumer.Message{m})
 		require.False(t, errs != nil && consumer.IsPermanent(errs[0]), "%v", errs)
 		return errs == nil
@@ -70,7 +71,7 @@ func TestPublisherRestampsRejectedTimestamp(t *testing.T) {
 	topic := kafkatest.New(t, kafkatest.Brokers(t), 1)
 	topic.Configure("message.timestamp.before.max.ms", "20000")
 	written, accepted := time.Now().Add(-25*time.Second), 0
-	kafkatest.Eventually(t, "the topic rejects old timestamps", func() bool {
+	poll.Until(t, "the topic rejects old timestamps", func() bool {
 		resp, err := topic.API.Produce(t.Context(), &kafkago.ProduceRequest{
 			Topic: topic.Name, RequiredAcks: kafkago.RequireAll, Records: kafkago.NewRecordReader(kafkago.Record{Time: written}),
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // If offset 5 is settled before 3 and the process dies, 3 is redelivered.
@@ -30,7 +31,7 @@ func TestKilledWithAGap(t *testing.T) {
 			d.Ack()
 		}
 	}
-	kafkatest.Eventually(t, "what is below the gap is committed", func() bool { return topic.Committed(0) >= 3 })
+	poll.Until(t, "what is below the gap is committed", func() bool { return topic.Committed(0) >= 3 })
 	if at := topic.Committed(0); at != 3 {
 		t.Fatalf("committed is %d, and 3 is not settled", at)
 	}
@@ -87,7 +88,7 @@ func TestPartitionMoves(t *testing.T) {
 	second.Want("c")
 	first.Want("b", "c")
 	for partition := range 2 {
-		kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(partition) == 3 })
+		poll.Until(t, "all is committed", func() bool { return topic.Committed(partition) == 3 })
 	}
 	sampler.stop()
 }
@@ -165,9 +166,9 @@ func TestSlowerThanTheRebalance(t *testing.T) {
 	<-begun
 	quick := kafkatest.Start(t, config)
 	quick.Want("a", "b")
-	kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == 2 })
+	poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 2 })
 	close(finish)
-	kafkatest.Eventually(t, "both are members, so the slow one has tried its last commit", func() bool { return members(topic) == 2 })
+	poll.Until(t, "both are members, so the slow one has tried its last commit", func() bool { return members(topic) == 2 })
 	quick.Stop()
 	select {
 	case <-again:
@@ -222,7 +223,7 @@ func TestOutOfRange(t *testing.T) {
 				return
 			}
 			if c.policy == kafka.OutOfRangeLast {
-				kafkatest.Eventually(t, "the end is committed", func() bool { return topic.Committed(0) == 1 })
+				poll.Until(t, "the end is committed", func() bool { return topic.Committed(0) == 1 })
 				topic.Send(0, "next")
 			}
 			w.Want(c.want)
@@ -242,7 +243,7 @@ func TestCloseWhileIdle(t *testing.T) {
 	for range 3 {
 		w.Next().Ack()
 	}
-	kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == 1 })
+	poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 1 })
 	began := time.Now()
 	w.Stop()
 	if took := time.Since(began); took > config.FetchWait/2 {
@@ -260,7 +261,7 @@ func TestStandbyTakesOverAtOnce(t *testing.T) {
 	config := topic.Config()
 	config.Backoff = consumer.Backoff{Min: time.Hour, Max: time.Hour}
 	owner, standby := kafkatest.Start(t, config), kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "one of two members has the partition", func() bool {
+	poll.Until(t, "one of two members has the partition", func() bool {
 		if len(standby.Source.Partitions()) == 1 {
 			owner, standby = standby, owner
 		}

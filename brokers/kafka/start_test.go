@@ -7,6 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestStartLastLosesNothing(t *testing.T) {
@@ -16,7 +17,7 @@ func TestStartLastLosesNothing(t *testing.T) {
 	config := topic.Config()
 	config.Start, config.CommitInterval = kafka.StartLast, time.Hour
 	w := kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "the beginning is committed", func() bool { return topic.Committed(0) == 2 })
+	poll.Until(t, "the beginning is committed", func() bool { return topic.Committed(0) == 2 })
 	w.Stop() // nothing was delivered
 	topic.Send(0, "meanwhile")
 	kafkatest.Start(t, config).Want("meanwhile")
@@ -31,7 +32,7 @@ func TestStartLastNewPartitions(t *testing.T) {
 	config := topic.Config()
 	config.Start = kafka.StartLast
 	w := kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "the beginnings are committed", func() bool { return topic.Committed(0) == 1 && topic.Committed(1) == 0 })
+	poll.Until(t, "the beginnings are committed", func() bool { return topic.Committed(0) == 1 && topic.Committed(1) == 0 })
 	topic.Grow(3)
 	topic.Send(2, "while it runs")
 	w.Want("while it runs")
@@ -54,7 +55,7 @@ func TestStartLastOfALateOwner(t *testing.T) {
 	config := topic.Config()
 	config.Start = kafka.StartLast
 	w := kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "the beginnings are committed", func() bool { return topic.Committed(0) == 0 && topic.Committed(1) == 1 })
+	poll.Until(t, "the beginnings are committed", func() bool { return topic.Committed(0) == 0 && topic.Committed(1) == 1 })
 	w.Stop()
 	_, metadata := topic.CommittedAs(0)
 	other := *topic // a group whose first owner of partition 1 has died early
@@ -62,7 +63,7 @@ func TestStartLastOfALateOwner(t *testing.T) {
 	other.CommitAs(0, 0, metadata)
 	config.Group = other.Group
 	w = kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "the end is committed", func() bool { return other.Committed(1) == 1 })
+	poll.Until(t, "the end is committed", func() bool { return other.Committed(1) == 1 })
 	topic.Send(1, "after")
 	w.Want("after")
 }

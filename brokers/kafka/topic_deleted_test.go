@@ -6,6 +6,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // A deleted topic, whose commits always fail, does not suppress early commits of other topics.
@@ -20,7 +21,7 @@ func TestDeletedTopicDoesNotSlowOthers(t *testing.T) {
 	deleted.Send(0, "deleted") // too few to trigger an early commit
 	w.Want("deleted")
 	deleted.Delete()
-	kafkatest.Eventually(t, "the member knows that the topic is gone", func() bool { return w.Source.Health() != nil })
+	poll.Until(t, "the member knows that the topic is gone", func() bool { return w.Source.Health() != nil })
 	all := numbered("kept", 20)
 	kept.Send(0, all...)
 	w.Want(all...)

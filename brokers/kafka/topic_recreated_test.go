@@ -11,6 +11,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // identities records the PositionID of each message.
@@ -94,7 +95,7 @@ func TestTopicRecreatedWhileStopped(t *testing.T) {
 			if after := ids.take(w, numbered("new", 8)...); after == before {
 				t.Errorf("both topics have the id %s", after)
 			}
-			kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == 8 })
+			poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 8 })
 			w.Stop()
 			topic.Send(0, "more")
 			ids.take(kafkatest.Start(t, topic.Config()), "more")
@@ -113,15 +114,15 @@ func TestTopicRecreatedWhileIdle(t *testing.T) {
 	topic.Commit(0, 0)
 	w := kafkatest.Start(t, config)
 	ids.take(w, numbered("old", 3)...)
-	kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == 3 })
+	poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 3 })
 	for round := range 3 {
 		bodies := numbered(fmt.Sprint("round ", round), 8)
 		topic.Remake(1)
 		topic.Send(0, bodies...)
 		ids.take(w, bodies...)
-		kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == 8 })
+		poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 8 })
 	}
-	kafkatest.Eventually(t, "healthy", func() bool { return w.Source.Health() == nil })
+	poll.Until(t, "healthy", func() bool { return w.Source.Health() == nil })
 }
 
 // A member settles messages of the old topic after it was recreated. Each detection mechanism is
@@ -143,8 +144,8 @@ func TestTopicRecreatedWithUnsettledMessages(t *testing.T) {
 			w := kafkatest.Start(t, config)
 			held := w.Take(3)
 			topic.Delete()
-			kafkatest.Eventually(t, "the fetcher has noticed, and may wait now", func() bool { return w.Source.Health() != nil })
-			kafkatest.Eventually(t, "it can be recreated", func() bool { return topic.TryCreate(1) })
+			poll.Until(t, "the fetcher has noticed, and may wait now", func() bool { return w.Source.Health() != nil })
+			poll.Until(t, "it can be recreated", func() bool { return topic.TryCreate(1) })
 			topic.Send(0, numbered("new", 8)...)
 			for _, d := range held {
 				_ = d.Stream.Ack(context.Background(), d.Message) // it may have ended

@@ -10,6 +10,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestInvalidConfig(t *testing.T) {
@@ -54,13 +55,13 @@ func TestLostConnectionIsReportedAndRestored(t *testing.T) {
 	source := newSource(t, newClient(t, proxy.Addr()), id)
 	source.probeEvery = 100 * time.Millisecond
 	next, _ := leasetest.Receive(t, source)
-	require.Eventually(t, source.subscribed.Load, time.Minute, 50*time.Millisecond)
+	poll.Until(t, "the subscription", source.subscribed.Load)
 	proxy.Refuse()
 	proxy.Cut()
-	require.Eventually(t, func() bool { return source.Health() != nil }, time.Minute, 50*time.Millisecond)
+	poll.Until(t, "the outage", func() bool { return source.Health() != nil })
 	require.ErrorIs(t, source.Check(t.Context(), consumer.Plan{}), consumer.ErrOutage)
 	proxy.Accept()
-	require.Eventually(t, func() bool { return source.Health() == nil }, time.Minute, 50*time.Millisecond)
+	poll.Until(t, "the recovery", func() bool { return source.Health() == nil })
 	require.NoError(t, leasetest.PublishTo(newPublisher(t, client), id)(t.Context(), &consumer.Message{ID: "payment", Key: []byte("account 1")}))
 	d := next()
 	require.Equal(t, "account 1", string(d.Key))

@@ -33,7 +33,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, cfg push.Config) *fixture {
 	t.Parallel()
-	db := pgtest.ForMessages(t, pgtest.URL(t))
+	db := pgtest.New(t)
 	in, err := inbox.NewWithConfig(db.Pool, inbox.Config{Schema: db.Schema})
 	require.NoError(t, err)
 	f := &fixture{DB: db, t: t, src: push.New(cfg), inbox: in, handle: func(*consumer.Message) error { return nil }}

@@ -10,11 +10,12 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func awaitBacklog(t *testing.T, s *rabbitmq.Source, wantReady, wantUnacknowledged int64) {
 	t.Helper()
-	eventually(t, "the backlog is counted", func() bool {
+	poll.Until(t, "the backlog is counted", func() bool {
 		ready, unacknowledged, known := s.Backlog()
 		return known && ready == wantReady && unacknowledged == wantUnacknowledged
 	})
@@ -40,7 +41,7 @@ func startPaused(t *testing.T, arguments amqp.Table) pausedQueue {
 	r := newWaitingRunner(t, s)
 	r.Pause()
 	runInBackground(t, r)
-	eventually(t, "the queue is consumed", func() bool { return s.Health() == nil })
+	poll.Until(t, "the queue is consumed", func() bool { return s.Health() == nil })
 	c.sendNumbered(30, "good", true)
 	awaitBacklog(t, s, 20, 10)
 	return pausedQueue{client: c, source: s, runner: r, cut: p.cut}
@@ -50,7 +51,7 @@ func TestBacklogIsCountedWithAndWithoutASubscription(t *testing.T) {
 	t.Parallel()
 	p := startPaused(t, nil)
 	p.cut()
-	eventually(t, "the source stays unsubscribed", func() bool {
+	poll.Until(t, "the source stays unsubscribed", func() bool {
 		err := p.source.Health()
 		return err != nil && strings.Contains(err.Error(), "not subscribing")
 	})

@@ -13,9 +13,11 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // deadLetters returns dead letters that are closed at the end of the test.
@@ -48,19 +50,15 @@ func (c *client) bind(exchange, key string) {
 }
 
 // get waits for one message.
-func (c *client) get() amqp.Delivery {
+func (c *client) get() (d amqp.Delivery) {
 	c.t.Helper()
-	for deadline := time.Now().Add(limit); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		d, ok, err := c.ch.Get(c.queue, true)
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		if ok {
-			return d
-		}
-	}
-	c.t.Fatal("no message")
-	return amqp.Delivery{}
+	poll.Until(c.t, "a message", func() (ok bool) {
+		var err error
+		d, ok, err = c.ch.Get(c.queue, true)
+		require.NoError(c.t, err)
+		return ok
+	})
+	return d
 }
 
 func failure(m *consumer.Message) consumer.Failure {
@@ -414,7 +412,7 @@ func TestDeadLetterThroughARunner(t *testing.T) {
 	t.Cleanup(stop)
 	c.sendAll(amqp.Publishing{MessageId: "m1", Body: []byte("one")}, amqp.Publishing{Body: []byte("no id")})
 	var reason string
-	eventually(t, "the runner waits for the dead letters", func() bool {
+	poll.Until(t, "the runner waits for the dead letters", func() bool {
 		reason = runner.Health().Reason
 		return strings.Contains(reason, "dead letters")
 	})

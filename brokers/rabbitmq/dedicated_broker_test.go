@@ -20,6 +20,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/porttest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
@@ -157,7 +158,7 @@ func (b *privateBroker) testRestart(t *testing.T, stop func(context.Context) err
 	if err := stop(ctx); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "unhealthy, with the cause", func() bool {
+	poll.Until(t, "unhealthy, with the cause", func() bool {
 		err := s.Health()
 		return err != nil && errors.Is(err, consumer.ErrOutage) && strings.Contains(err.Error(), "refused")
 	})

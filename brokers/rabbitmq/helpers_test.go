@@ -228,18 +228,3 @@ func (w *worker) stop() {
 		w.t.Fatal("Run does not return")
 	}
 }
-
-// eventually waits until ok returns true.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	timeout := time.After(limit)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			t.Fatalf("never: %s", what)
-		}
-	}
-}

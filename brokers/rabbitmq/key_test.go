@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestKeyThatPanicsConcernsOneMessage(t *testing.T) {
@@ -48,9 +49,9 @@ func TestWithoutKeysTheNextStreamBeginsBesideALostOne(t *testing.T) {
 			return consumer.ErrDrainTimeout
 		})
 	}()
-	eventually(t, "the first stream", func() bool { return len(begun) == 1 })
+	poll.Until(t, "the first stream", func() bool { return len(begun) == 1 })
 	proxy.cut()
-	eventually(t, "the second stream", func() bool { return len(begun) == 2 })
+	poll.Until(t, "the second stream", func() bool { return len(begun) == 2 })
 	finish()
 	require.ErrorIs(t, <-done, consumer.ErrDrainTimeout)
 }
@@ -83,7 +84,7 @@ func TestSingleActiveConsumerIsFollowedOnlyWhenItHasFinished(t *testing.T) {
 			}()
 			first := <-begun
 			follower := start(t, newSource(t, config))
-			eventually(t, "the follower is connected", func() bool { return follower.source.Health() == nil })
+			poll.Until(t, "the follower is connected", func() bool { return follower.source.Health() == nil })
 			stop()
 			select {
 			case d := <-follower.got:
@@ -127,7 +128,7 @@ func TestDeploymentKeepsTheOrderOfKeysThatTheRunnerSets(t *testing.T) {
 	go func() { ended <- runner.Run(ctx) }()
 	<-begun
 	follower := start(t, newSource(t, config))
-	eventually(t, "the follower is connected", func() bool { return follower.source.Health() == nil })
+	poll.Until(t, "the follower is connected", func() bool { return follower.source.Health() == nil })
 	stop()
 	select {
 	case d := <-follower.got:

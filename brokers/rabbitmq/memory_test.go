@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -54,7 +55,7 @@ func TestBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 
 	for _, waiting := range []int{2 * prefetch, prefetch} { // handled messages must not stay in memory
 		c.awaitWaiting(waiting)
-		eventually(t, "the prefetched messages have arrived", func() bool {
+		poll.Until(t, "the prefetched messages have arrived", func() bool {
 			streams := runner.Health().Streams
 			return len(streams) == 1 && streams[0].Held == prefetch
 		})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // startAll starts a source, a publisher and dead letters with the connection settings of c. The
@@ -26,9 +27,9 @@ func startAll(t *testing.T, c rabbitmq.Config) (w *worker, roundTrip func(body s
 	w = start(t, newSource(t, c))
 	return w, func(body string) {
 		m := &consumer.Message{Topic: c.Queue, Body: []byte(body)}
-		eventually(t, "the event is published", func() bool { return p.Publish(t.Context(), []*consumer.Message{m}) == nil })
-		eventually(t, "the dead letter is published", func() bool { return dead.Publish(t.Context(), consumer.Failure{Message: m}) == nil })
-		eventually(t, "the message arrives", func() bool { return string(w.next().Body) == body })
+		poll.Until(t, "the event is published", func() bool { return p.Publish(t.Context(), []*consumer.Message{m}) == nil })
+		poll.Until(t, "the dead letter is published", func() bool { return dead.Publish(t.Context(), consumer.Failure{Message: m}) == nil })
+		poll.Until(t, "the message arrives", func() bool { return string(w.next().Body) == body })
 	}
 }
 
@@ -86,7 +87,7 @@ func TestCredentialsAreFetchedForEachConnection(t *testing.T) {
 	roundTrip("before")
 	unavailable.Store(true)
 	p.cut()
-	eventually(t, "Health names the cause", func() bool { return errors.Is(w.source.Health(), errStore) })
+	poll.Until(t, "Health names the cause", func() bool { return errors.Is(w.source.Health(), errStore) })
 	wantOutage(t, check(t, c, "Config.Credentials"), true)
 	unavailable.Store(false)
 	roundTrip("after")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestQueueRecreated(t *testing.T) {
@@ -26,7 +27,7 @@ func TestQueueRecreated(t *testing.T) {
 	w.want("one")
 
 	c.delete()
-	eventually(t, "unhealthy, and saying why", func() bool {
+	poll.Until(t, "unhealthy, and saying why", func() bool {
 		err := s.Health()
 		return err != nil && strings.Contains(err.Error(), "does not exist in vhost")
 	})
@@ -61,10 +62,10 @@ func TestQueueMissingAfterAnOutageIsLogged(t *testing.T) {
 	w.want("one")
 
 	restore := p.interrupt()
-	eventually(t, "the outage is logged", func() bool { return log.count("level=WARN") == 1 })
+	poll.Until(t, "the outage is logged", func() bool { return log.count("level=WARN") == 1 })
 	c.delete()
 	restore()
-	eventually(t, "the missing queue is logged", func() bool { return log.count("does not exist in vhost") > 0 })
+	poll.Until(t, "the missing queue is logged", func() bool { return log.count("does not exist in vhost") > 0 })
 	c.declare(nil)
 	c.send("two")
 	w.want("two")
@@ -86,10 +87,10 @@ func TestDeletedQueueIsRedeclared(t *testing.T) {
 		},
 	})
 	w := start(t, s)
-	eventually(t, "consuming", func() bool { return s.Health() == nil })
+	poll.Until(t, "consuming", func() bool { return s.Health() == nil })
 	c.delete()
-	eventually(t, "lost", func() bool { return s.Health() != nil || log.count("level=INFO") > 0 })
-	eventually(t, "consuming again", func() bool { return s.Health() == nil })
+	poll.Until(t, "lost", func() bool { return s.Health() != nil || log.count("level=INFO") > 0 })
+	poll.Until(t, "consuming again", func() bool { return s.Health() == nil })
 	err := c.ch.Publish("amq.direct", c.queue, true, false, amqp.Publishing{Body: []byte("bound")})
 	if err != nil {
 		t.Fatal(err)
@@ -211,14 +212,14 @@ func TestPrefetchBound(t *testing.T) {
 	c.sendAll(make([]amqp.Publishing, backlog)...)
 	w := start(t, newSource(t, rabbitmq.Config{URL: url, Queue: c.queue, Prefetch: prefetch}))
 	held := w.next()
-	eventually(t, "the prefetch is used", func() bool { return must(t, c) <= backlog-prefetch })
+	poll.Until(t, "the prefetch is used", func() bool { return must(t, c) <= backlog-prefetch })
 	for range 50 {
 		if waiting := must(t, c); waiting != backlog-prefetch {
 			t.Fatalf("%d messages are outstanding, the prefetch is %d", backlog-waiting, prefetch)
 		}
 	}
 	held.ack(t)
-	eventually(t, "an acknowledgement makes room for one", func() bool { return must(t, c) == backlog-prefetch-1 })
+	poll.Until(t, "an acknowledgement makes room for one", func() bool { return must(t, c) == backlog-prefetch-1 })
 }
 
 // Prefetched messages are requeued immediately, even while a handler is running.
@@ -243,9 +244,9 @@ func TestShutdownRequeuesPrefetchedMessages(t *testing.T) {
 		})
 	}()
 	<-begun
-	eventually(t, "all four are handed out", func() bool { return must(t, c) == 0 })
+	poll.Until(t, "all four are handed out", func() bool { return must(t, c) == 0 })
 	cancel()
-	eventually(t, "three are handed back while one is busy", func() bool { return must(t, c) == 3 })
+	poll.Until(t, "three are handed back while one is busy", func() bool { return must(t, c) == 3 })
 	close(finish)
 	if err := <-done; err != nil {
 		t.Fatal(err)
@@ -260,7 +261,7 @@ func TestOneRunAtATime(t *testing.T) {
 	c := newClient(t, url, nil)
 	s := rabbitmq.Queue(url, c.queue)
 	start(t, s)
-	eventually(t, "consuming", func() bool { return s.Health() == nil })
+	poll.Until(t, "consuming", func() bool { return s.Health() == nil })
 	if err := s.Run(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "already running") {
 		t.Errorf("a second Run: %v", err)
 	}
@@ -294,14 +295,14 @@ func TestHealthWhileALostStreamFinishes(t *testing.T) {
 			return nil
 		})
 	}()
-	eventually(t, "consuming", func() bool { return s.Health() == nil })
+	poll.Until(t, "consuming", func() bool { return s.Health() == nil })
 	p.cut()
 	<-lost
 	if err := s.Health(); err == nil || !strings.Contains(err.Error(), "lost") {
 		t.Errorf("Health while the stream finishes: %v", err)
 	}
 	close(finish)
-	eventually(t, "consuming again", func() bool { return s.Health() == nil })
+	poll.Until(t, "consuming again", func() bool { return s.Health() == nil })
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)

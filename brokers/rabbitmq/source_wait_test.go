@@ -16,6 +16,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // waitingRunner is a runner whose inbox and dead letters can be made unavailable.
@@ -94,7 +95,7 @@ func (c *client) sendNumbered(n int, body string, identified bool) {
 
 func (c *client) awaitWaiting(n int) {
 	c.t.Helper()
-	eventually(c.t, fmt.Sprint(n, " messages in the queue"), func() bool {
+	poll.Until(c.t, fmt.Sprint(n, " messages in the queue"), func() bool {
 		waiting, _ := c.waiting()
 		return waiting == n
 	})
@@ -142,7 +143,7 @@ func TestWaitingDoesNotUseUpTheDeliveryLimit(t *testing.T) {
 			c.awaitWaiting(0)
 
 			cuts := 0
-			eventually(t, "the source stays unsubscribed", func() bool {
+			poll.Until(t, "the source stays unsubscribed", func() bool {
 				if err := queue.Health(); err != nil {
 					return strings.Contains(err.Error(), "not subscribing")
 				}
@@ -169,7 +170,7 @@ func TestWaitingDoesNotUseUpTheDeliveryLimit(t *testing.T) {
 			}
 			c.awaitWaiting(0)
 			for i := range sent {
-				eventually(t, fmt.Sprint("message ", i), func() bool {
+				poll.Until(t, fmt.Sprint("message ", i), func() bool {
 					_, ok := r.settled.Load(fmt.Sprint(i))
 					return ok
 				})
@@ -190,14 +191,14 @@ func TestFailingMessagesThatFillThePrefetchHideNoOthers(t *testing.T) {
 			c.sendAll(amqp.Publishing{MessageId: "healthy"})
 			r := newWaitingRunner(t, newSource(t, rabbitmq.Config{URL: url, Queue: c.queue, Prefetch: 30}))
 			stop := runInBackground(t, r)
-			eventually(t, "all messages are settled", func() bool {
+			poll.Until(t, "all messages are settled", func() bool {
 				n := 0
 				for range r.settled.Range {
 					n++
 				}
 				return n == failing+1
 			})
-			eventually(t, "one consumer is left", func() bool {
+			poll.Until(t, "one consumer is left", func() bool {
 				q, err := c.ch.QueueDeclarePassive(c.queue, true, false, false, false, nil)
 				return err == nil && q.Consumers == 1
 			})
@@ -216,7 +217,7 @@ func TestGracefulStopUsesOneDelivery(t *testing.T) {
 	r := newWaitingRunner(t, rabbitmq.Queue(url, c.queue))
 	r.Pause()
 	stop := runInBackground(t, r)
-	eventually(t, "all messages are held", func() bool {
+	poll.Until(t, "all messages are held", func() bool {
 		streams := r.Health().Streams
 		return len(streams) == 1 && streams[0].Held == sent
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // stallable is a connection whose peer can stop reading: from then on a write
@@ -140,9 +141,9 @@ func TestStalledSocketDoesNotHoldUpClose(t *testing.T) {
 		})
 	}()
 	<-begun
-	eventually(t, "both are handed out", func() bool { return must(t, c) == 0 })
+	poll.Until(t, "both are handed out", func() bool { return must(t, c) == 0 })
 	cancel()
-	eventually(t, "one is handed back", func() bool { return must(t, c) == 1 })
+	poll.Until(t, "one is handed back", func() bool { return must(t, c) == 1 })
 	last().stalled.Store(true)
 	close(finish)
 	if err := returnsSoon(t, done); err != nil {
@@ -188,7 +189,7 @@ func TestStalledSocketDoesNotBlockRequeue(t *testing.T) {
 	})
 	w := start(t, s)
 	w.next()
-	eventually(t, "all are handed out", func() bool { return must(t, c) == 0 })
+	poll.Until(t, "all are handed out", func() bool { return must(t, c) == 0 })
 	last().atCancel.Store(true)
 	w.stopSoon()
 	c.wantAgain(s, "begun", "fetched", "not begun")
@@ -197,7 +198,7 @@ func TestStalledSocketDoesNotBlockRequeue(t *testing.T) {
 // wantAgain waits for the broker to requeue the messages, and expects s to redeliver them in order.
 func (c *client) wantAgain(s *rabbitmq.Source, bodies ...string) {
 	c.t.Helper()
-	eventually(c.t, "all are back", func() bool { return must(c.t, c) == len(bodies) })
+	poll.Until(c.t, "all are back", func() bool { return must(c.t, c) == len(bodies) })
 	start(c.t, s).want(bodies...)
 }
 

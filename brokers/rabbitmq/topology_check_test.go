@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func atLeastOnce() amqp.Table {
@@ -70,9 +71,9 @@ func TestDeadLetterExchangeIsVerifiedAfterAnOutage(t *testing.T) {
 		URL: proxied, Queue: c.queue, Declare: &rabbitmq.Topology{DeadLetterExchange: exchange}, Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	start(t, s)
-	eventually(t, "consuming", func() bool { return s.Health() == nil })
+	poll.Until(t, "consuming", func() bool { return s.Health() == nil })
 	require.False(t, log.seen.Load())
 	require.NoError(t, c.ch.ExchangeDelete(exchange, false, false))
 	p.cut()
-	eventually(t, "a warning", log.seen.Load)
+	poll.Until(t, "a warning", log.seen.Load)
 }

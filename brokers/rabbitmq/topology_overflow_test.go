@@ -10,6 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -60,7 +61,7 @@ func TestFullDeadLetterQueueLosesNothingWithTheDocumentedArguments(t *testing.T)
 
 func get(t *testing.T, c *client) (d amqp.Delivery) {
 	t.Helper()
-	eventually(t, "a message in "+c.queue, func() (found bool) {
+	poll.Until(t, "a message in "+c.queue, func() (found bool) {
 		var err error
 		d, found, err = c.ch.Get(c.queue, false)
 		require.NoError(t, err)

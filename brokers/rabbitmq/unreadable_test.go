@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Deeply nested headers make the client close the connection on every delivery. That must not be
@@ -24,7 +25,7 @@ func TestUnreadableHeaders(t *testing.T) {
 	c.sendAll(amqp.Publishing{Headers: deep})
 	s := newSource(t, rabbitmq.Config{URL: url, Queue: c.queue, Backoff: consumer.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}})
 	start(t, s)
-	eventually(t, "Health says what is wrong", func() bool {
+	poll.Until(t, "Health says what is wrong", func() bool {
 		err := s.Health()
 		return err != nil && strings.Contains(err.Error(), "cannot read a message")
 	})

@@ -4,13 +4,11 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"crypto/rand"
 	"io"
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
 	"syscall"
 	"testing"
 	"time"
@@ -21,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/porttest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -38,26 +37,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// worker is a process, and what it has logged once it has ended.
-type worker struct {
-	cmd  *exec.Cmd
-	logs bytes.Buffer
-}
-
-func start(t *testing.T, env ...string) *worker {
+func start(t *testing.T, env ...string) *subprocess.Process {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
-	t.Cleanup(cancel)
-	w := &worker{cmd: exec.CommandContext(ctx, os.Args[0])}
-	w.cmd.Env = append(append(os.Environ(), beWorker+"=1"), env...)
-	w.cmd.Stdout, w.cmd.Stderr = &w.logs, &w.logs
-	require.NoError(t, w.cmd.Start())
-	return w
-}
-
-func (w *worker) exitCode() int {
-	_ = w.cmd.Wait()
-	return w.cmd.ProcessState.ExitCode()
+	return subprocess.Start(t, subprocess.Self(t, append(env, beWorker+"=1")...))
 }
 
 func TestWorker(t *testing.T) {
@@ -81,11 +63,11 @@ func TestWorker(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return db.Int(t, `select balance from %s.accounts where id = 'bob'`) > 0
 	}, limit, 20*time.Millisecond, "it must book the payments")
-	require.NoError(t, w.cmd.Process.Signal(syscall.SIGTERM))
+	w.Signal(syscall.SIGTERM)
 
-	require.Equal(t, 0, w.exitCode(), w.logs.String())
+	require.Equal(t, 0, w.ExitCode())
 	require.Equal(t, 250, db.Int(t, `select balance from %s.accounts where id = 'alice'`), "delivered twice, booked once")
-	require.Contains(t, w.logs.String(), `"msg":"consumer stopped"`)
+	require.Contains(t, w.Output(), `"msg":"consumer stopped"`)
 }
 
 func TestWorkerIsUnhealthyWithoutItsBroker(t *testing.T) {
@@ -98,22 +80,22 @@ func TestWorkerIsUnhealthyWithoutItsBroker(t *testing.T) {
 	}, limit, 20*time.Millisecond)
 	alive, _ := get(address, "/livez")
 	require.Equal(t, http.StatusOK, alive, "a restart would not help")
-	require.NoError(t, w.cmd.Process.Signal(syscall.SIGTERM))
-	require.Equal(t, 0, w.exitCode(), w.logs.String())
+	w.Signal(syscall.SIGTERM)
+	require.Equal(t, 0, w.ExitCode())
 }
 
 func TestWorkerSaysWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	w := start(t, "DATABASE_URL="+pgtest.URL(t), "AMQP_URL=", "HTTP_ADDR="+porttest.Address(t))
-	require.Equal(t, 1, w.exitCode())
-	require.Contains(t, w.logs.String(), "Config.URL is empty")
+	require.Equal(t, 1, w.ExitCode())
+	require.Contains(t, w.Output(), "Config.URL is empty")
 }
 
 func TestWorkerRejectsInvalidWorkers(t *testing.T) {
 	t.Parallel()
 	w := start(t, "WORKERS=0")
-	require.Equal(t, 1, w.exitCode())
-	require.Contains(t, w.logs.String(), "WORKERS: must be a number of at least 1")
+	require.Equal(t, 1, w.ExitCode())
+	require.Contains(t, w.Output(), "WORKERS: must be a number of at least 1")
 }
 
 // testPayment has a fixed key, so that payments are booked in order.

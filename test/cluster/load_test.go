@@ -21,6 +21,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -109,11 +110,8 @@ func (l *load) awaitRound(round int64) time.Duration {
 func (l *load) await(what string, done func() bool) time.Duration {
 	l.t.Helper()
 	start := time.Now()
-	for !done() {
-		if time.Since(start) > timeout {
-			l.t.Fatalf("timeout waiting for %s, with %d events in the outbox", what, l.db.Int(l.t, "select count(*) from %s.outbox"))
-		}
-		syncutil.Sleep(l.t.Context(), 100*time.Millisecond)
+	if !poll.Within(timeout, done) {
+		l.t.Fatalf("timeout waiting for %s, with %d events in the outbox", what, l.db.Int(l.t, "select count(*) from %s.outbox"))
 	}
 	return time.Since(start)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -25,7 +26,7 @@ func TestTheFirstReleaseRunsBesideThisOne(t *testing.T) {
 	t.Parallel()
 	db := pgtest.WithoutFeatures(t)
 	db.MustExec(t, "create table %s.effects (id text, body text, header text)")
-	firstRelease, thisRelease := build(t, unpack(t, "71de2b7"), "./testdata/worker"), build(t, ".", "./testdata/worker")
+	firstRelease, thisRelease := subprocess.Build(t, unpack(t, "71de2b7"), "./testdata/worker"), subprocess.Build(t, ".", "./testdata/worker")
 	effects := func(n int) {
 		t.Helper()
 		require.Eventually(t, func() bool { return db.Int(t, "select count(*) from %s.effects") >= n }, time.Minute, 20*time.Millisecond)
@@ -127,14 +128,6 @@ func unpack(t testing.TB, release string) string {
 	require.NoError(t, os.CopyFS(dir, sources(t, release)))
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "testdata"), os.DirFS("testdata")))
 	return dir
-}
-
-func build(t testing.TB, dir, pkg string) string {
-	t.Helper()
-	program := filepath.Join(t.TempDir(), "worker")
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-C", dir, "-ldflags=-w", "-o", program, pkg).CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return program
 }
 
 type worker struct {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 )
 
 // One release leaves finished and unfinished work in every feature table, and another resumes it.
@@ -18,7 +19,7 @@ import (
 func TestReleasesResumeEachOthersWorkInEveryFeature(t *testing.T) {
 	t.Parallel()
 	pgtest.URL(t) // skips before anything is built
-	current := build(t, ".", "./testdata/features")
+	current := subprocess.Build(t, ".", "./testdata/features")
 	for _, release := range []string{"223855f", "f02a3a1", "ab0fb192"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
@@ -32,7 +33,7 @@ var workerTables = []string{"workers", "worker_activity", "pauses", "checkpoints
 
 func resumeEachOthersWork(t *testing.T, release, current string) {
 	url := pgtest.URL(t)
-	old := build(t, unpack(t, release), "./testdata/features")
+	old := subprocess.Build(t, unpack(t, release), "./testdata/features")
 	want, err := os.ReadFile("testdata/features/transcript.txt")
 	require.NoError(t, err)
 

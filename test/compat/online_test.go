@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/migrations"
 )
@@ -42,7 +43,7 @@ func TestMigratingLargeTablesDisturbsNoWorker(t *testing.T) {
 	url := exampletest.Database(t, pgtest.URL(t)) // a concurrent build waits for every transaction in its database
 	db := &pgtest.DB{Pool: pgtest.Pool(t, url), Schema: "upgraded"}
 	t.Cleanup(db.Close)
-	old := startOn(t, url, build(t, unpack(t, "223855f"), "./testdata/load"), db.Schema)
+	old := startOn(t, url, subprocess.Build(t, unpack(t, "223855f"), "./testdata/load"), db.Schema)
 	old.do("migrate")
 	db.MustExec(t, "create table %s.effects (id text)")
 	for _, sql := range fillSQL {

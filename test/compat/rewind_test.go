@@ -20,6 +20,8 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 )
 
 // The third release reads offsets whose metadata has a mark, and commits them without one. Back on
@@ -31,11 +33,11 @@ func TestRewindSurvivesARollbackToTheThirdRelease(t *testing.T) {
 	topic := kafkatest.New(t, kafkatest.Brokers(t), 1)
 	dir := unpack(t, "f02a3a1")
 	require.NoError(t, os.CopyFS(dir, sources(t, "f02a3a1-kafka")))
-	thirdRelease := build(t, dir, "./testdata/kafka")
+	thirdRelease := subprocess.Build(t, dir, "./testdata/kafka")
 	await := func(want string) {
 		t.Helper()
 		n := len(strings.Fields(want))
-		kafkatest.Eventually(t, want, func() bool {
+		poll.Until(t, want, func() bool {
 			return topic.Committed(0) == int64(n) && db.Int(t, "select count(*) from %s.effects") >= n
 		})
 		var got string

@@ -17,6 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
 )
@@ -70,7 +71,7 @@ func (s *receivers) count() int {
 func TestKilledDispatchersSendEveryWebhookInOrder(t *testing.T) {
 	t.Parallel()
 	pgtest.URL(t)
-	current := build(t, ".", "./testdata/sender")
+	current := subprocess.Build(t, ".", "./testdata/sender")
 	t.Run("this release", func(t *testing.T) {
 		testmain.SkipUnlessFull(t) // the cases below also kill it
 		killDispatchers(t, current, current)
@@ -80,7 +81,7 @@ func TestKilledDispatchersSendEveryWebhookInOrder(t *testing.T) {
 			if release != "ab0fb192" {
 				testmain.SkipUnlessFull(t)
 			}
-			killDispatchers(t, current, build(t, unpack(t, release), "./testdata/sender"))
+			killDispatchers(t, current, subprocess.Build(t, unpack(t, release), "./testdata/sender"))
 		})
 	}
 }

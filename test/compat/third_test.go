@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 )
 
 // thirdReleaseTables are the tables that the program in testdata/features predates.
@@ -24,12 +25,12 @@ func TestDataInTheThirdReleasesTablesOpens(t *testing.T) {
 		require.NoError(t, err, "%s: %s", verb, out)
 		return string(out)
 	}
-	run(build(t, unpack(t, "f02a3a1"), "./testdata/third"), "write")
+	run(subprocess.Build(t, unpack(t, "f02a3a1"), "./testdata/third"), "write")
 	for _, table := range thirdReleaseTables {
 		require.NotZero(t, db.Int(t, "select count(*) from %s."+table), table)
 	}
 	db.MustExec(t, "update %s.outbox_scheduled set not_before = now()")
-	current := build(t, ".", "./testdata/third")
+	current := subprocess.Build(t, ".", "./testdata/third")
 	db.MustExec(t, "update %s.outbox_leases set owner = 'crashed', expires_at = now() + interval '5 seconds'")
 
 	out := run(current, "resume")

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
@@ -14,7 +15,7 @@ import (
 // and reports the ratio of their rates. That includes every other change between the releases.
 // The control is a second process of 223855f, so its distance from 1 shows the noise.
 func BenchmarkCompareRecordingOff(b *testing.B) {
-	released, current := build(b, unpack(b, "223855f"), "./testdata/throughput"), build(b, ".", "./testdata/throughput")
+	released, current := subprocess.Build(b, unpack(b, "223855f"), "./testdata/throughput"), subprocess.Build(b, ".", "./testdata/throughput")
 	b.Run("batch=100", func(b *testing.B) { compareRates(b, released, current, "100", 4000) })
 	b.Run("batch=1", func(b *testing.B) { compareRates(b, released, current, "1", 400) })
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -24,14 +25,14 @@ func TestBatchesKilled(t *testing.T) {
 	children := []*child{fx.startChild(spec), fx.startChild(spec)}
 	for i := range kills {
 		goal := (i + 1) * messages / (kills + 2)
-		eventually(t, "progress", func() bool { return fx.db.Processed(t) >= goal })
-		children[i%2].kill()
+		poll.Until(t, "progress", func() bool { return fx.db.Processed(t) >= goal })
+		children[i%2].Kill()
 		children[i%2] = fx.startChild(spec)
 	}
 	settled := messages - len(failing)
-	eventually(t, "every message processed", func() bool { return fx.db.Processed(t) == settled })
+	poll.Until(t, "every message processed", func() bool { return fx.db.Processed(t) == settled })
 	letters := map[string]bool{}
-	eventually(t, "every other one a dead letter", func() bool {
+	poll.Until(t, "every other one a dead letter", func() bool {
 		for {
 			d, ok, err := dead.ch.Get(dead.name, true)
 			if require.NoError(t, err); !ok {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -124,10 +125,10 @@ func TestMixedBatches(t *testing.T) {
 			return fx.start(p)
 		}
 		k := start()
-		eventually(t, "half of them", func() bool { return fx.db.Processed(t) >= total/2 })
+		poll.Until(t, "half of them", func() bool { return fx.db.Processed(t) >= total/2 })
 		k.stop()
 		k = start()
-		eventually(t, "all of them", func() bool { return fx.db.Processed(t) >= total })
+		poll.Until(t, "all of them", func() bool { return fx.db.Processed(t) >= total })
 		f.stopDrained(k)
 
 		aside := fx.aside()

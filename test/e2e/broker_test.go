@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -44,13 +45,13 @@ func TestRabbitMQStoppedAndKilled(t *testing.T) {
 		batch := ids(name, 500)
 		fx.q.send(batch...)
 		sent = append(sent, batch...)
-		eventually(t, "the load is under way", func() bool { return fx.db.Processed(t) > before+50 })
+		poll.Until(t, "the load is under way", func() bool { return fx.db.Processed(t) > before+50 })
 		call(t, end)
 		require.Less(t, fx.db.Processed(t), len(sent), "all done before the server went: no test of it")
 		close(gone[batch[len(batch)-1]])
 		k.staysPaused(0)
 		call(t, s.Start)
-		eventually(t, "the worker has resumed", func() bool { return k.Health().OK() })
+		poll.Until(t, "the worker has resumed", func() bool { return k.Health().OK() })
 		fx.q.connect()
 		fx.q.send(name + " and back")
 		sent = append(sent, name+" and back")
@@ -82,14 +83,14 @@ func TestWorkerResumesAfterQueueIsRecreated(t *testing.T) {
 	await(t, "a handler is at work", begun)
 	fx.q.delete()
 	close(finish)
-	eventually(t, "paused, with the queue in the reason", func() bool {
+	poll.Until(t, "paused, with the queue in the reason", func() bool {
 		h := k.Health()
 		return h.State == consumer.Paused && strings.Contains(h.Reason, fx.q.name) && strings.Contains(h.Reason, "does not exist")
 	})
 	fx.q.declare()
 	fx.q.send("after")
 	fx.requireSettled("before", "held", "after")
-	eventually(t, "healthy again", func() bool { return k.Health().OK() })
+	poll.Until(t, "healthy again", func() bool { return k.Health().OK() })
 	k.stop()
 	fx.q.requireReady(0)
 	fx.requireNoAttemptCounted()

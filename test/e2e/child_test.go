@@ -10,7 +10,6 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"os"
-	"os/exec"
 	"os/signal"
 	"runtime"
 	"strings"
@@ -28,6 +27,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 )
 
 // childVariable makes the test binary run as a worker process.
@@ -278,11 +278,9 @@ func (h heldInbox) RetryDue(ctx context.Context, subscriber string, apply func(c
 
 // child is a worker process, seen from the test.
 type child struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	stdin  interface{ Write([]byte) (int, error) }
-	lines  chan string
-	exited chan struct{}
+	*subprocess.Process
+	t     *testing.T
+	lines chan string
 }
 
 func (fx *fixture) childName() string { return "child of " + fx.db.Schema }
@@ -295,39 +293,18 @@ func (fx *fixture) startChild(spec childSpec) *child {
 	spec.AMQPURL, spec.Queue, spec.Name = cmp.Or(spec.AMQPURL, fx.q.url), fx.q.name, fx.childName()
 	text, err := json.Marshal(spec)
 	require.NoError(fx.t, err)
-	program, err := os.Executable()
-	require.NoError(fx.t, err)
-	c := &child{t: fx.t, cmd: exec.Command(program), lines: make(chan string, 100), exited: make(chan struct{})}
-	c.cmd.Env = append(os.Environ(), childVariable+"="+string(text))
-	c.cmd.Stderr = fx.log
-	c.stdin, err = c.cmd.StdinPipe()
-	require.NoError(fx.t, err)
-	stdout, err := c.cmd.StdoutPipe()
-	require.NoError(fx.t, err)
-	require.NoError(fx.t, c.cmd.Start())
-	go func() {
-		defer close(c.exited)
-		for output := bufio.NewScanner(stdout); output.Scan(); {
-			c.lines <- output.Text()
-		}
-		_ = c.cmd.Wait() // the result is in ProcessState
-	}()
-	fx.t.Cleanup(c.kill)
-	return c
+	lines := make(chan string, 100)
+	cmd := subprocess.Self(fx.t, childVariable+"="+string(text))
+	cmd.Stdout = subprocess.Lines(func(line string) { lines <- line })
+	cmd.Stderr = fx.log
+	return &child{subprocess.Start(fx.t, cmd), fx.t, lines}
 }
 
 // next returns the next line that the process prints.
 func (c *child) next() string {
 	c.t.Helper()
-	select {
-	case line := <-c.lines:
-		return line
-	case <-c.exited:
-		require.FailNow(c.t, "the worker process has ended", c.cmd.ProcessState.String())
-	case <-time.After(limit):
-		require.FailNow(c.t, "the worker process says nothing")
-	}
-	return ""
+	c.Await("a line of output", func() bool { return len(c.lines) > 0 })
+	return <-c.lines
 }
 
 // expect requires the next lines, in any order.
@@ -340,44 +317,12 @@ func (c *child) expect(lines ...string) {
 	require.ElementsMatch(c.t, lines, got)
 }
 
-func (c *child) command(text string) {
-	c.t.Helper()
-	_, err := c.stdin.Write([]byte(text + "\n"))
-	require.NoError(c.t, err)
-}
-
 // heap returns how many bytes are live in the process.
 func (c *child) heap() (n int) {
 	c.t.Helper()
-	c.command("heap")
+	c.Send("heap")
 	line := c.next()
 	_, err := fmt.Sscanf(strings.TrimSpace(line), "heap %d", &n)
 	require.NoError(c.t, err, line)
 	return n
-}
-
-// kill sends SIGKILL and waits for the process to exit.
-func (c *child) kill() {
-	c.t.Helper()
-	if err := c.cmd.Process.Kill(); err != nil {
-		require.ErrorIs(c.t, err, os.ErrProcessDone)
-	}
-	<-c.exited
-}
-
-// terminate asks the process to stop.
-func (c *child) terminate() {
-	c.t.Helper()
-	require.NoError(c.t, c.cmd.Process.Signal(syscall.SIGTERM))
-}
-
-// exitCode waits for the end of the process.
-func (c *child) exitCode() int {
-	c.t.Helper()
-	select {
-	case <-c.exited:
-	case <-time.After(limit):
-		require.NoError(c.t, errors.New("the worker process does not end"))
-	}
-	return c.cmd.ProcessState.ExitCode()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Guarantee: I1.
@@ -41,7 +42,7 @@ func commitsCut(t *testing.T, d faultproxy.Direction, needle string) (*fixture, 
 	k := fx.start(p)
 	fx.q.send("first")
 	fx.requireSettled("first")
-	eventually(t, "the answer to its commit has passed the proxy", func() bool { return k.held() == 0 })
+	poll.Until(t, "the answer to its commit has passed the proxy", func() bool { return k.held() == 0 })
 	sent := []string{"first"}
 	for i := range cuts {
 		trap := proxy.CutBefore(d, needle)
@@ -49,7 +50,7 @@ func commitsCut(t *testing.T, d faultproxy.Direction, needle string) (*fixture, 
 		fx.q.send(id)
 		sent = append(sent, id)
 		await(t, "the cut", trap.Sprung())
-		eventually(t, "the message is acknowledged", func() bool {
+		poll.Until(t, "the message is acknowledged", func() bool {
 			health := k.Health()
 			return health.OK() && len(health.Streams) == 1 && health.Streams[0].Held == 0
 		})

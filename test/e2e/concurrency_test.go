@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // workerPair is two workers that have the same message at the same time.
@@ -68,10 +69,10 @@ func (r *workerPair) compete(result error) {
 	await(r.t, "the first handler begins", r.begun)
 	r.other.send("a")
 	second := r.startOn(r.other)
-	eventually(r.t, "the second waits for the first", r.waiting)
+	poll.Until(r.t, "the second waits for the first", r.waiting)
 	require.EqualValues(r.t, 1, r.calls.Load(), "the second handler must not run yet")
 	r.finish <- result
-	eventually(r.t, "both have settled it", func() bool {
+	poll.Until(r.t, "both have settled it", func() bool {
 		return r.log.count("ackafter.verdict=processed") == 1 && r.log.count(lineDuplicate) == 1
 	})
 	first.stop()
@@ -123,7 +124,7 @@ func TestOneIDForTwoSubscribersTakesEffectForEach(t *testing.T) {
 		p.Subscriber, p.Handler, p.Rabbit.Queue = name, fx.effectOf(name), q.name
 		fx.start(p)
 	}
-	eventually(t, "all four copies settled", func() bool { return fx.log.count("ackafter.verdict=") == 4 })
+	poll.Until(t, "all four copies settled", func() bool { return fx.log.count("ackafter.verdict=") == 4 })
 	require.Equal(t, 2, fx.log.count(lineDuplicate))
 	for _, name := range names {
 		require.Equal(t, 1, fx.db.Int(t, "select count(*) from %s.effects where subscriber = $1", name), name)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -38,7 +39,7 @@ func TestSmallestAndLargeBodies(t *testing.T) {
 		fx.q.publish(amqp.Publishing{MessageId: id, Body: body}, amqp.Publishing{MessageId: id, Body: body})
 	}
 	k := fx.start(p)
-	eventually(t, "both copies of each settled", func() bool { return fx.log.count("ackafter.verdict=") == 2*len(bodies) })
+	poll.Until(t, "both copies of each settled", func() bool { return fx.log.count("ackafter.verdict=") == 2*len(bodies) })
 	k.stop()
 	fx.requireEffects(all...)
 	for id, body := range bodies {
@@ -94,7 +95,7 @@ func TestHeadersOfEveryTypeReachTheHandler(t *testing.T) {
 	})
 	k := fx.start(p)
 	m := <-got
-	eventually(t, "settled", func() bool { return fx.log.count("ackafter.verdict=processed") == 1 })
+	poll.Until(t, "settled", func() bool { return fx.log.count("ackafter.verdict=processed") == 1 })
 	k.stop()
 	require.Len(t, m.Headers, len(headerCases))
 	raw := m.Raw.(*amqp.Delivery)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestKilledBetweenCommitAndAckTakesEffectOnce(t *testing.T) {
@@ -18,7 +19,7 @@ func TestKilledBetweenCommitAndAckTakesEffectOnce(t *testing.T) {
 	c := fx.startChild(childSpec{HoldAck: true})
 	c.expect("acking a")
 	fx.requireEffects("a")
-	c.kill()
+	c.Kill()
 	fx.q.requireReady(1)
 
 	var handled atomic.Int32
@@ -28,7 +29,7 @@ func TestKilledBetweenCommitAndAckTakesEffectOnce(t *testing.T) {
 		return nil
 	})
 	k := fx.start(p)
-	eventually(t, "the redelivery is found to be a duplicate", func() bool { return fx.log.count(lineDuplicate) == 1 })
+	poll.Until(t, "the redelivery is found to be a duplicate", func() bool { return fx.log.count(lineDuplicate) == 1 })
 	k.stop()
 	fx.requireEffects("a")
 	fx.q.requireReady(0)
@@ -42,7 +43,7 @@ func TestKilledInTheHandlerTakesEffectOnce(t *testing.T) {
 	c := fx.startChild(childSpec{HoldHandler: true})
 	c.expect("begun a")
 	fx.requireNoTrace()
-	c.kill()
+	c.Kill()
 
 	k := fx.start(fx.workerConfig())
 	fx.requireSettled("a")

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // One poison message among a thousand is set aside after six crashes, the first of which is not
@@ -30,11 +32,11 @@ func TestCrashLoop(t *testing.T) {
 	spec := childSpec{Workers: 3, Poison: poison}
 	children := []*child{fx.startChild(spec), fx.startChild(spec), fx.startChild(spec)}
 	crashes := 0
-	eventually(t, "all but one have taken effect", func() bool {
+	poll.Until(t, "all but one have taken effect", func() bool {
 		for i, c := range children {
 			select {
-			case <-c.exited:
-				require.Equal(t, exitPoisoned, c.cmd.ProcessState.ExitCode())
+			case <-c.Exited():
+				require.Equal(t, exitPoisoned, c.ExitCode())
 				crashes++
 				children[i] = fx.startChild(spec)
 			default:
@@ -44,14 +46,14 @@ func TestCrashLoop(t *testing.T) {
 	})
 	require.Equal(t, 6, crashes, "attempts at the message")
 	require.Equal(t, poison+" crash", fx.setAsideMessage())
-	eventually(t, "nothing is left to suspect", func() bool {
+	poll.Until(t, "nothing is left to suspect", func() bool {
 		return fx.db.Int(t, "select count(*) from %s.begun_attempts where message_id <> $1", poison) == 0
 	})
 	// A process that has just started has no SIGTERM handler yet.
-	eventually(t, "all have started", func() bool { return fx.log.count(`"consumer started"`) == len(children)+crashes })
+	poll.Until(t, "all have started", func() bool { return fx.log.count(`"consumer started"`) == len(children)+crashes })
 	for _, c := range children {
-		c.terminate()
-		require.Zero(t, c.exitCode())
+		c.Signal(syscall.SIGTERM)
+		require.Zero(t, c.ExitCode())
 	}
 	fx.q.requireReady(0)
 	require.Zero(t, fx.db.Int(t, "select count(*) from %s.begun_attempts"))
@@ -69,12 +71,12 @@ func TestCrashLoopOfAMessageSetAside(t *testing.T) {
 	require.NoError(t, err)
 	for range 5 {
 		c := fx.startChild(childSpec{Poison: "a"})
-		require.Equal(t, exitPoisoned, c.exitCode())
+		require.Equal(t, exitPoisoned, c.ExitCode())
 		// Expire the crashed worker's lease.
 		fx.db.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
 	}
 	fx.startChild(childSpec{Poison: "a"})
-	eventually(t, "it is set aside for good", func() bool { return fx.setAsideMessage() == "a crash" })
+	poll.Until(t, "it is set aside for good", func() bool { return fx.setAsideMessage() == "a crash" })
 	require.Zero(t, fx.effects())
 	require.Equal(t, 1, fx.db.Int(t, "select count(*) from %s.failed_messages where next_attempt_at is null"))
 }
@@ -94,22 +96,22 @@ func TestCrashLoopBesideAHealthyMessage(t *testing.T) {
 	spec := childSpec{Poison: "poison", HoldID: "healthy", CrashLimit: 3}
 	c := fx.startChild(spec)
 	c.expect("begun healthy")
-	c.kill() // first deliveries are not tracked
+	c.Kill() // first deliveries are not tracked
 	for range spec.CrashLimit {
 		c = fx.startChild(spec)
 		c.expect("begun healthy")
 		fx.db.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
 		select {
-		case <-c.exited:
-			require.Equal(t, exitPoisoned, c.cmd.ProcessState.ExitCode())
+		case <-c.Exited():
+			require.Equal(t, exitPoisoned, c.ExitCode())
 		case <-time.After(5 * time.Second): // several retry polls
-			c.command("release")
-			eventually(t, "it has taken effect", func() bool { return fx.effects() == 1 })
+			c.Send("release")
+			poll.Until(t, "it has taken effect", func() bool { return fx.effects() == 1 })
 			return
 		}
 	}
 	fx.startChild(spec)
-	eventually(t, "it is settled", func() bool { return fx.db.Processed(t) == 2 })
+	poll.Until(t, "it is settled", func() bool { return fx.db.Processed(t) == 2 })
 	require.Equal(t, 1, fx.setAside(), "the healthy message is set aside, too")
 }
 

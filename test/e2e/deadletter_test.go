@@ -1,10 +1,13 @@
 package e2e
 
 import (
+	"syscall"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // A kill between publishing a dead letter and acknowledging the message yields a second dead letter
@@ -18,7 +21,7 @@ func TestDeadLetterKilledBeforeTheAcknowledgement(t *testing.T) {
 	c := fx.startChild(spec)
 	c.expect("acking a")
 	require.Equal(t, 1, dead.ready(), "it was confirmed before")
-	c.kill()
+	c.Kill()
 	fx.q.awaitNoConsumer()
 	fx.q.requireReady(1)
 	require.Zero(t, fx.db.Processed(t), "a row would keep it from running again")
@@ -26,9 +29,9 @@ func TestDeadLetterKilledBeforeTheAcknowledgement(t *testing.T) {
 
 	spec.HoldAck = false
 	c = fx.startChild(spec)
-	eventually(t, "a second dead letter", func() bool { return dead.ready() == 2 })
-	c.terminate() // and it leaves no goroutine behind
-	require.Zero(t, c.exitCode())
+	poll.Until(t, "a second dead letter", func() bool { return dead.ready() == 2 })
+	c.Signal(syscall.SIGTERM) // and it leaves no goroutine behind
+	require.Zero(t, c.ExitCode())
 	fx.q.requireReady(0)
 	require.Zero(t, fx.effects())
 
@@ -40,7 +43,7 @@ func TestDeadLetterKilledBeforeTheAcknowledgement(t *testing.T) {
 		fx.q.publish(amqp.Publishing{MessageId: m.MessageId, Headers: m.Headers, Body: m.Body})
 	}
 	k := fx.start(fx.workerConfig())
-	eventually(t, "both are settled", func() bool { return fx.log.count(lineDuplicate) == 1 && k.held() == 0 })
+	poll.Until(t, "both are settled", func() bool { return fx.log.count(lineDuplicate) == 1 && k.held() == 0 })
 	k.stop()
 	fx.q.requireReady(0)
 	fx.requireEffects("a")

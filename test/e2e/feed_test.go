@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // feed abstracts the broker for tests that run on both RabbitMQ and Kafka.
@@ -66,7 +67,7 @@ func (f rabbitFeed) workerConfig() workerConfig {
 // stopDrained cannot see in-flight deliveries, so the last message must have arrived.
 func (f rabbitFeed) stopDrained(k *worker) {
 	f.fx.t.Helper()
-	eventually(f.fx.t, "nothing is left", func() bool { return k.held() == 0 && f.fx.q.ready() == 0 })
+	poll.Until(f.fx.t, "nothing is left", func() bool { return k.held() == 0 && f.fx.q.ready() == 0 })
 	k.stop()
 	f.fx.q.requireReady(0)
 }
@@ -110,7 +111,7 @@ func (f *kafkaFeed) workerConfig() workerConfig {
 
 func (f *kafkaFeed) stopDrained(k *worker) {
 	f.fx.t.Helper()
-	eventually(f.fx.t, "all is settled", func() bool { return k.held() == 0 && f.committed() == f.published })
+	poll.Until(f.fx.t, "all is settled", func() bool { return k.held() == 0 && f.committed() == f.published })
 	k.stop()
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -38,7 +39,7 @@ func newFixture(t *testing.T) *fixture {
 func newFixtureOn(t *testing.T, databaseURL, amqpURL string) *fixture {
 	t.Helper()
 	fx := &fixture{t: t, databaseURL: databaseURL, log: &logBuffer{}}
-	fx.db = pgtest.ForMessages(t, databaseURL)
+	fx.db = pgtest.On(t, databaseURL)
 	fx.db.MustExec(t, `create table %s.effects (n bigint generated always as identity,
 		subscriber text, message_id text, attempt int, key text)`)
 	fx.q = newQueue(t, amqpURL)
@@ -179,20 +180,6 @@ func (k *worker) end() {
 	_ = k.wait()
 }
 
-// eventually polls ok. Unlike require.Eventually, it uses the test's goroutine, so ok may fail the test.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	ticker := time.NewTicker(tick)
-	defer ticker.Stop()
-	for end := time.After(limit); !ok(); {
-		select {
-		case <-ticker.C:
-		case <-end:
-			require.FailNow(t, "never: "+what)
-		}
-	}
-}
-
 // await receives from c, or fails the test on timeout.
 func await(t *testing.T, what string, c <-chan struct{}) {
 	t.Helper()
@@ -215,7 +202,7 @@ func (fx *fixture) hold(release <-chan struct{}) {
 // effect.
 func (fx *fixture) requireSettled(ids ...string) {
 	fx.t.Helper()
-	eventually(fx.t, "every message settled", func() bool { return fx.db.Processed(fx.t) >= len(ids) })
+	poll.Until(fx.t, "every message settled", func() bool { return fx.db.Processed(fx.t) >= len(ids) })
 	fx.requireEffects(ids...)
 }
 

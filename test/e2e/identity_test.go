@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestMismatchIsSetAside(t *testing.T) {
@@ -23,8 +24,8 @@ func TestMismatchIsSetAside(t *testing.T) {
 		k := fx.start(p)
 		fx.requireSettled("a")
 		f.publish(message("a", "two"), message("a", "two"), message("b", "one"))
-		eventually(t, "the queue has moved on", func() bool { return fx.db.Processed(t) == 3 })
-		eventually(t, "its redelivery is a duplicate", func() bool { return fx.log.count(lineDuplicate) == 1 })
+		poll.Until(t, "the queue has moved on", func() bool { return fx.db.Processed(t) == 3 })
+		poll.Until(t, "its redelivery is a duplicate", func() bool { return fx.log.count(lineDuplicate) == 1 })
 		f.stopDrained(k)
 		id := fmt.Sprintf("a#%x", sha256.Sum256([]byte("two")))[:2+32]
 		require.Equal(t, []string{id + " mismatch 0 for good"}, fx.aside())
@@ -42,7 +43,7 @@ func TestMismatchIsADuplicateWhenNothingIsCompared(t *testing.T) {
 	p := fx.workerConfig()
 	p.Hash = consumer.HashNothing
 	k := fx.start(p)
-	eventually(t, "a duplicate", func() bool { return fx.log.count(lineDuplicate) == 1 })
+	poll.Until(t, "a duplicate", func() bool { return fx.log.count(lineDuplicate) == 1 })
 	k.stop()
 	fx.requireEffects("a")
 	fx.q.requireReady(0)
@@ -76,7 +77,7 @@ func TestUnidentifiedIsSetAside(t *testing.T) {
 			p := fx.workerConfig()
 			p.MessageID, p.OnSetAside = c.from, reported.record
 			k := fx.start(p)
-			eventually(t, "the queue has moved on", func() bool { return fx.db.Processed(t) == 2 })
+			poll.Until(t, "the queue has moved on", func() bool { return fx.db.Processed(t) == 2 })
 			k.stop()
 			fx.q.requireReady(0)
 			fx.requireOneEffect("next", 1)
@@ -99,10 +100,10 @@ func TestUnidentifiedOfKafkaIsSetAsideOnce(t *testing.T) {
 	p := f.workerConfig()
 	p.Source = &neverAcks{p.Source}
 	k := fx.start(p)
-	eventually(t, "set aside", func() bool { return fx.db.Processed(t) == 2 })
+	poll.Until(t, "set aside", func() bool { return fx.db.Processed(t) == 2 })
 	k.stop()
 	k = fx.start(f.workerConfig())
-	eventually(t, "both delivered again", func() bool { return fx.log.count(lineDuplicate) == 2 })
+	poll.Until(t, "both delivered again", func() bool { return fx.log.count(lineDuplicate) == 2 })
 	f.stopDrained(k)
 	require.Len(t, fx.aside(), 1)
 	require.Regexp(t, "^unidentified:"+f.topic.Name+"~.*/0@0~[0-9]+ unidentified 0 for good$", fx.aside()[0])
@@ -130,7 +131,7 @@ func TestLongestIDIsProcessed(t *testing.T) {
 	p := fx.workerConfig()
 	p.MessageID = consumer.HeaderID("id")
 	k := fx.start(p)
-	eventually(t, "both copies settled", func() bool { return fx.log.count("ackafter.verdict=") == 2 })
+	poll.Until(t, "both copies settled", func() bool { return fx.log.count("ackafter.verdict=") == 2 })
 	k.stop()
 	fx.requireEffects(id)
 	fx.q.requireReady(0)

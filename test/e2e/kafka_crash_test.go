@@ -1,11 +1,13 @@
 package e2e
 
 import (
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // of configures a worker process to read the topic.
@@ -26,23 +28,23 @@ func TestKafkaKilledWithAGap(t *testing.T) {
 	topic.Send(0, all...)
 	first := fx.startChild(childSpec{Workers: 4, HoldID: all[3]}.of(topic))
 	require.Equal(t, "begun "+all[3], first.next())
-	eventually(t, "all others have taken effect", func() bool { return fx.effects() == len(all)-1 })
+	poll.Until(t, "all others have taken effect", func() bool { return fx.effects() == len(all)-1 })
 	committed := func() int64 {
 		offset := topic.Committed(0)
 		require.LessOrEqual(t, offset, int64(3), "the offset of a message that is not settled is committed")
 		return offset
 	}
-	eventually(t, "what stands in front of it is committed", func() bool { return committed() == 3 })
+	poll.Until(t, "what stands in front of it is committed", func() bool { return committed() == 3 })
 	topic.Send(0, "another") // whose effect is there only after further commits
-	eventually(t, "another has taken effect", func() bool { committed(); return fx.effects() == len(all) })
-	first.kill()
+	poll.Until(t, "another has taken effect", func() bool { committed(); return fx.effects() == len(all) })
+	first.Kill()
 	require.EqualValues(t, 3, committed())
 
 	second := fx.startChild(childSpec{Workers: 4}.of(topic))
-	eventually(t, "all of it is committed", func() bool { return topic.Committed(0) == int64(len(all))+1 })
+	poll.Until(t, "all of it is committed", func() bool { return topic.Committed(0) == int64(len(all))+1 })
 	fx.requireEffects(append(all, "another")...)
-	second.terminate()
-	require.Zero(t, second.exitCode())
+	second.Signal(syscall.SIGTERM)
+	require.Zero(t, second.ExitCode())
 }
 
 // Crash detection covers messages that may have been delivered before the partition was assigned.
@@ -56,13 +58,13 @@ func TestCrashLoopKafka(t *testing.T) {
 	spec := childSpec{Workers: 3, Poison: poison, CrashLimit: 2}.of(topic)
 	for range spec.CrashLimit { // the first messages after an assignment count from their first attempt on
 		c := fx.startChild(spec)
-		require.Equal(t, exitPoisoned, c.exitCode())
+		require.Equal(t, exitPoisoned, c.ExitCode())
 	}
 	last := fx.startChild(spec)
-	eventually(t, "all but one have taken effect", func() bool { return fx.effects() == len(all)-1 && fx.setAside() == 1 })
+	poll.Until(t, "all but one have taken effect", func() bool { return fx.effects() == len(all)-1 && fx.setAside() == 1 })
 	require.Equal(t, poison+" crash", fx.setAsideMessage())
-	eventually(t, "all of it is committed", func() bool { return topic.Committed(0) == int64(len(all)) })
-	last.terminate()
-	require.Zero(t, last.exitCode())
+	poll.Until(t, "all of it is committed", func() bool { return topic.Committed(0) == int64(len(all)) })
+	last.Signal(syscall.SIGTERM)
+	require.Zero(t, last.ExitCode())
 	require.Zero(t, fx.db.Int(t, "select count(*) from %s.begun_attempts"))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // A handler outlasts the rebalance timeout, and another member gets its message. It takes effect once.
@@ -63,10 +64,10 @@ func TestKafkaHandlerSlowerThanTheRebalance(t *testing.T) {
 	})
 	await(t, "the slow handler begins", begun)
 	quick := member(func() {})
-	eventually(t, "the partition moves", func() bool { return len(quick.Partitions()) == 1 })
+	poll.Until(t, "the partition moves", func() bool { return len(quick.Partitions()) == 1 })
 	close(finish)
-	eventually(t, "all is committed", func() bool { return topic.Committed(0) == 2 })
-	eventually(t, "the slow member has joined again", func() bool { return slow.Health() == nil })
+	poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 2 })
+	poll.Until(t, "the slow member has joined again", func() bool { return slow.Health() == nil })
 	stop()
 	members.Wait()
 	require.Equal(t, 2, db.Int(t, "select count(*) from %s.effects"))

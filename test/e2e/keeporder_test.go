@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -38,11 +39,11 @@ func TestKeepOrder(t *testing.T) {
 			return nil
 		})
 		first := fx.start(p)
-		eventually(t, "half has taken effect", func() bool { return fx.effects() >= n/2 })
+		poll.Until(t, "half has taken effect", func() bool { return fx.effects() >= n/2 })
 		first.stop()
 		p.Source = f.workerConfig().Source // one for each run
 		second := fx.start(p)
-		eventually(t, "all have taken effect", func() bool { return fx.effects() == n && fx.setAside() == 0 })
+		poll.Until(t, "all have taken effect", func() bool { return fx.effects() == n && fx.setAside() == 0 })
 		f.stopDrained(second)
 		require.Equal(t, n, fx.db.Processed(t))
 		require.Zero(t, fx.db.Int(t, `select count(*) from (select message_id::int - lag(message_id::int) over (partition by key order by n) as step
@@ -72,11 +73,11 @@ func TestKeepOrderKilled(t *testing.T) {
 	children := []*child{fx.startChild(spec), fx.startChild(spec)}
 	total, kills := 2*keys*each, 3
 	for n := range kills {
-		eventually(t, "time for another", func() bool { return fx.effects() > total*(n+1)/(kills+2) })
-		children[n%2].kill()
+		poll.Until(t, "time for another", func() bool { return fx.effects() > total*(n+1)/(kills+2) })
+		children[n%2].Kill()
 		children[n%2] = fx.startChild(spec)
 	}
-	eventually(t, "all have taken effect", func() bool { return fx.effects() >= total && fx.setAside() == 0 })
+	poll.Until(t, "all have taken effect", func() bool { return fx.effects() >= total && fx.setAside() == 0 })
 	require.Equal(t, total, fx.db.Processed(t))
 	require.Zero(t, fx.db.Int(t, `select count(*) from (select i, i - lag(i, 1, -1) over (partition by key order by n) as step
 		from (select n, split_part(message_id, '-', 1) as key, split_part(message_id, '-', 2)::int as i from %s.effects) e) s where step <> 1`),
@@ -95,7 +96,7 @@ func TestLateIsSetAside(t *testing.T) {
 		p := f.workerConfig()
 		p.Horizon = time.Hour
 		k := fx.start(p)
-		eventually(t, "all are settled", func() bool { return fx.db.Processed(t) == 3 })
+		poll.Until(t, "all are settled", func() bool { return fx.db.Processed(t) == 3 })
 		f.stopDrained(k)
 		require.Equal(t, []string{"late late 0 for good"}, fx.aside())
 		fx.requireOneEffect("young", 1)

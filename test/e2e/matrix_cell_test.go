@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // cell is one test of the crash matrix: a worker with its own fixture and a proxy for each server.
@@ -85,7 +86,7 @@ func (c *cell) await(event string) {
 // resume unblocks the worker.
 func (c *cell) resume() {
 	if c.child != nil {
-		c.child.command("release")
+		c.child.Send("release")
 	} else {
 		close(c.release)
 	}
@@ -128,7 +129,7 @@ func (c *cell) outcome() string {
 		if c.worker == nil {
 			c.worker = c.start(c.config)
 		}
-		eventually(c.t, "nothing is left", func() bool {
+		poll.Until(c.t, "nothing is left", func() bool {
 			return c.effectsOf("end") == 1 && c.worker.held() == 0 && c.q.ready() == 0
 		})
 		c.worker.stop()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -70,7 +71,7 @@ func workerDies(t *testing.T) *cluster {
 	s.processes, s.severs = true, true
 	s.inject = func(cells []*cell) {
 		for _, c := range cells {
-			c.child.kill()
+			c.child.Kill()
 		}
 	}
 	s.repair = func(cells []*cell) {
@@ -107,7 +108,7 @@ func networkToBrokerCut(t *testing.T) *cluster {
 // start messages that it has received.
 func awaitLoss(cells []*cell) {
 	c := cells[0]
-	eventually(c.t, "the worker has noticed", func() bool { return c.log.count("not consuming the queue") > 0 })
+	poll.Until(c.t, "the worker has noticed", func() bool { return c.log.count("not consuming the queue") > 0 })
 }
 
 func brokerDies(t *testing.T) *cluster {
@@ -161,7 +162,7 @@ func databaseFailsOver(t *testing.T) *cluster {
 		conn, err := pgx.Connect(t.Context(), standby.URL())
 		require.NoError(t, err)
 		defer func() { require.NoError(t, conn.Close(t.Context())) }()
-		eventually(t, "the standby has all tables", func() bool {
+		poll.Until(t, "the standby has all tables", func() bool {
 			var n int
 			require.NoError(t, conn.QueryRow(t.Context(), "select count(*) from pg_tables where tablename = 'effects'").Scan(&n))
 			return n == len(cells)
@@ -177,7 +178,7 @@ func databaseFailsOverInSync(t *testing.T) *cluster {
 		db := cells[0].db
 		db.MustExec(t, "alter system set synchronous_standby_names = '*'")
 		db.MustExec(t, "select pg_reload_conf()")
-		eventually(t, "the standby is synchronous", func() bool {
+		poll.Until(t, "the standby is synchronous", func() bool {
 			return db.Int(t, "select count(*) from pg_stat_replication where sync_state = 'sync'") == 1
 		})
 	}

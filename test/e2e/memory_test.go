@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -66,7 +67,7 @@ func TestBufferBoundsWhatTheRunnerHolds(t *testing.T) {
 	await(t, "the second handler begins", begun)
 	fx.q.requireReady(backlog - prefetch)
 	// It is filled again once half of it is empty.
-	eventually(t, "the buffer is used", func() bool { return k.Health().Streams[0].Held > buffer/2 })
+	poll.Until(t, "the buffer is used", func() bool { return k.Health().Streams[0].Held > buffer/2 })
 	for range 20 {
 		require.LessOrEqual(t, k.Health().Streams[0].Held, buffer)
 		require.Equal(t, backlog-prefetch, fx.q.ready())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Handlers fail and panic, and the connection to RabbitMQ is cut, among 2 000
@@ -43,7 +44,7 @@ func TestOrderPerKeyWithWorkersUnderFailures(t *testing.T) {
 	p.Handler = busiest.around(failing(fx.effect()))
 	k := fx.start(p)
 	for _, n := range []int{total / 4, total / 2} {
-		eventually(t, "time for a cut", func() bool { return fx.db.Processed(t) >= n })
+		poll.Until(t, "time for a cut", func() bool { return fx.db.Processed(t) >= n })
 		proxy.Cut()
 	}
 	fx.requireSettled(all...)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
@@ -46,11 +47,11 @@ func survivesOutage(t *testing.T, s *servers.PostgreSQL, end func(context.Contex
 	p.Handler = fx.slowEffect(5 * time.Millisecond)
 	k := fx.start(p)
 	stopLoad := fx.load()
-	eventually(t, "the load is under way", func() bool { return fx.db.Processed(t) > 20 })
+	poll.Until(t, "the load is under way", func() bool { return fx.db.Processed(t) > 20 })
 	call(t, end)
 	k.staysPaused(d)
 	call(t, s.Start)
-	eventually(t, "the worker has resumed", func() bool { return k.Health().OK() })
+	poll.Until(t, "the worker has resumed", func() bool { return k.Health().OK() })
 	sent := stopLoad()
 	fx.requireSettled(sent...)
 	rabbitFeed{fx}.stopDrained(k)

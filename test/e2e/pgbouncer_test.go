@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -43,7 +44,7 @@ func throughPgBouncer(t *testing.T, mode pgx.QueryExecMode) {
 	fx.q.send(all...)
 	fx.q.send(all[:50]...) // duplicates
 	k := fx.start(p)
-	eventually(t, "every copy settled", func() bool { return fx.log.count("ackafter.verdict=") >= total+50 })
+	poll.Until(t, "every copy settled", func() bool { return fx.log.count("ackafter.verdict=") >= total+50 })
 	k.stop()
 	fx.requireEffects(all...)
 	fx.q.requireReady(0)

@@ -8,6 +8,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // queue is a test's durable queue, with a connection separate from the worker's.
@@ -66,7 +68,7 @@ func (q *queue) ready() int {
 // awaitNoConsumer waits until the broker has dropped the worker and requeued its messages.
 func (q *queue) awaitNoConsumer() {
 	q.t.Helper()
-	eventually(q.t, "the queue has no consumer", func() bool {
+	poll.Until(q.t, "the queue has no consumer", func() bool {
 		state, err := q.ch.QueueDeclarePassive(q.name, true, false, false, false, nil)
 		require.NoError(q.t, err)
 		return state.Consumers == 0
@@ -81,7 +83,7 @@ func (q *queue) requireReady(n int) {
 		require.Zero(q.t, q.ready(), "messages left in the queue")
 		return
 	}
-	eventually(q.t, "messages ready in the queue", func() bool { return q.ready() == n })
+	poll.Until(q.t, "messages ready in the queue", func() bool { return q.ready() == n })
 }
 
 // send publishes one message for each id, with the id as its body.

@@ -18,6 +18,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -72,12 +73,12 @@ func resumesAfterPromotion(t *testing.T, primary *servers.PostgreSQL) {
 	require.NoError(t, err)
 	u.Host += "," + second.Host // without target_session_attrs, so that the standby is taken as it is
 	v := startOutageWorker(newFixtureOn(t, u.String(), amqpURL(t)), u.String(), 50)
-	eventually(t, "the standby follows", func() bool {
+	poll.Until(t, "the standby follows", func() bool {
 		return v.db.Int(t, "select count(*) from pg_stat_replication where state = 'streaming'") == 1
 	})
 	call(t, primary.Stop)
 	requireRecovery(t, func() {
-		eventually(t, "the reason names the cause", func() bool { return strings.Contains(fmt.Sprint(v.worker.Health().Reason), "read-only") })
+		poll.Until(t, "the reason names the cause", func() bool { return strings.Contains(fmt.Sprint(v.worker.Health().Reason), "read-only") })
 		call(t, standby.Promote)
 	}, v)
 }
@@ -149,7 +150,7 @@ func requireRecovery(t *testing.T, repair func(), vs ...*outageWorker) {
 		require.NoError(t, v.db.QueryRow(t.Context(),
 			v.db.SQL("select min(processed_at) from %s.processed_messages where message_id like 'during%'")).Scan(&first))
 		t.Logf("with %d waiting: resumed after %v", len(v.during), first.Sub(repaired).Round(time.Millisecond))
-		eventually(t, "the worker is ready", func() bool { return v.worker.Health().OK() && v.worker.held() == 0 })
+		poll.Until(t, "the worker is ready", func() bool { return v.worker.Health().OK() && v.worker.held() == 0 })
 		v.worker.stop()
 		v.q.requireReady(0)
 		v.requireEffects(all...)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -109,7 +110,7 @@ func (fx *fixture) load() (stop func() []string) {
 // staysPaused waits until the worker pauses, and requires Health to report that, with a reason, for d.
 func (k *worker) staysPaused(d time.Duration) {
 	k.t.Helper()
-	eventually(k.t, "the worker is paused", func() bool { return k.Health().State == consumer.Paused })
+	poll.Until(k.t, "the worker is paused", func() bool { return k.Health().State == consumer.Paused })
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	for end := time.After(d); ; {

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // crashPoint is where a worker is killed while it sets a message aside or retries it.
@@ -58,12 +60,12 @@ func TestSetAsideKilled(t *testing.T) {
 			if point.trigger == "" {
 				c.expect(point.says...)
 			} else {
-				eventually(t, "held in the server", fx.isHeld)
+				poll.Until(t, "held in the server", fx.isHeld)
 			}
-			c.kill()
+			c.Kill()
 			fx.requireOneOrTheOther(point)
 			release()
-			eventually(t, "the server has noticed", func() bool { return fx.sessionsOfChild() == 0 })
+			poll.Until(t, "the server has noticed", func() bool { return fx.sessionsOfChild() == 0 })
 			fx.requireOneOrTheOther(point)
 			fx.q.awaitNoConsumer()
 
@@ -81,7 +83,7 @@ func (fx *fixture) drain() {
 	fx.t.Helper()
 	for range 10 {
 		k := fx.start(fx.fastRetryConfig())
-		eventually(fx.t, "it has taken effect, and nothing is left", func() bool {
+		poll.Until(fx.t, "it has taken effect, and nothing is left", func() bool {
 			// Expire the lease, which would last until ClaimTimeout.
 			fx.db.MustExec(fx.t, "update %s.failed_messages set next_attempt_at = now() where next_attempt_at > now()")
 			fx.requireNeverBoth()

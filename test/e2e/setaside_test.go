@@ -20,6 +20,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // attempts records the attempt numbers that a handler sees.
@@ -66,8 +67,8 @@ func TestSetAsideSucceedsLater(t *testing.T) {
 			return nil
 		})
 		k := fx.start(p)
-		eventually(t, "both have taken effect", func() bool { return fx.effects() == 2 })
-		eventually(t, "nothing is set aside any more", func() bool { return fx.setAside() == 0 })
+		poll.Until(t, "both have taken effect", func() bool { return fx.effects() == 2 })
+		poll.Until(t, "nothing is set aside any more", func() bool { return fx.setAside() == 0 })
 		f.stopDrained(k)
 		fx.requireEffects("a", "next")
 		fx.requireOneEffect("a", 4)
@@ -106,7 +107,7 @@ func TestSetAsideForGoodAtOnce(t *testing.T) {
 			return handle(ctx, tx, consumer.MessageFrom(ctx))
 		})
 		k := fx.start(p)
-		eventually(t, "all are settled", func() bool { return fx.db.Processed(t) == 5 })
+		poll.Until(t, "all are settled", func() bool { return fx.db.Processed(t) == 5 })
 		f.stopDrained(k)
 		require.ElementsMatch(t, []string{"permanent permanent 1 for good", "broken permanent 1 for good",
 			"null permanent 1 for good", "classified permanent 1 for good"}, fx.aside())
@@ -134,10 +135,10 @@ func TestSetAsideForGoodIsRetriedByHand(t *testing.T) {
 		}
 	})
 	k := fx.start(p)
-	eventually(t, "set aside", func() bool { return slices.Equal(fx.aside(), []string{"a permanent 1 for good"}) })
+	poll.Until(t, "set aside", func() bool { return slices.Equal(fx.aside(), []string{"a permanent 1 for good"}) })
 	close(broken)
 	fx.db.MustExec(t, "update %s.failed_messages set next_attempt_at = now() where message_id = 'a'")
-	eventually(t, "it has taken effect", func() bool { return fx.setAside() == 0 })
+	poll.Until(t, "it has taken effect", func() bool { return fx.setAside() == 0 })
 	k.stop()
 	fx.requireEffects("a")
 	fx.requireOneEffect("a", 2)
@@ -152,7 +153,7 @@ func TestSetAsideForAsLongAsRetryAfterSays(t *testing.T) {
 	var made attempts
 	p.Handler = made.failing(fx, func(*consumer.Message) error { return consumer.RetryAfter(time.Hour, io.EOF) })
 	k := fx.start(p)
-	eventually(t, "set aside", func() bool { return fx.setAside() == 1 })
+	poll.Until(t, "set aside", func() bool { return fx.setAside() == 1 })
 	k.stop()
 	require.Equal(t, []string{"a failed 1 later"}, fx.aside())
 	require.Equal(t, 1, fx.db.Int(t, "select count(*) from %s.failed_messages where next_attempt_at = failed_at + interval '1 hour'"))
@@ -174,15 +175,15 @@ func TestSetAsideFollowsRetryLater(t *testing.T) {
 	k := fx.start(p)
 	for i, wait := range schedule {
 		state := []string{fmt.Sprintf("a failed %d later", 3+i)}
-		eventually(t, "attempts in place, or another one", func() bool { return slices.Equal(fx.aside(), state) })
+		poll.Until(t, "attempts in place, or another one", func() bool { return slices.Equal(fx.aside(), state) })
 		require.Equal(t, 1, fx.db.Int(t, `select count(*) from %s.failed_messages where error = $1 and unfinished = 0
 			and next_attempt_at between last_failed_at + $2::interval * 0.9 and last_failed_at + $2::interval`,
 			fmt.Sprint("attempt ", 3+i), wait), "after %v, less up to a tenth: %s", wait, made.of("a"))
 		require.Empty(t, reported.all())
 		fx.db.MustExec(t, "update %s.failed_messages set next_attempt_at = now()") // skip the delay
 	}
-	eventually(t, "for good", func() bool { return slices.Equal(fx.aside(), []string{"a failed 6 for good"}) })
-	eventually(t, "OnSetAside is called", func() bool { return len(reported.all()) == 1 })
+	poll.Until(t, "for good", func() bool { return slices.Equal(fx.aside(), []string{"a failed 6 for good"}) })
+	poll.Until(t, "OnSetAside is called", func() bool { return len(reported.all()) == 1 })
 	k.stop()
 	require.Equal(t, []string{"a failed"}, reported.all())
 	require.Equal(t, []int{1, 2, 3, 4, 5, 6}, made.of("a"))
@@ -255,7 +256,7 @@ func TestSetAsideKeepsAllOfAnAMQPMessage(t *testing.T) {
 	p.Rabbit.Key = func(*amqp.Delivery) []byte { return anyBytes }
 	fx.q.publish(amqp.Publishing{MessageId: "a", Type: "order", Timestamp: time.Unix(1_700_000_001, 0), Headers: headers, Body: anyBytes})
 	k := fx.start(p)
-	eventually(t, "tried twice", func() bool { return got.count() == 2 && fx.setAside() == 0 })
+	poll.Until(t, "tried twice", func() bool { return got.count() == 2 && fx.setAside() == 0 })
 	k.stop()
 	got.requireSame(t)
 	for _, c := range headerCases {
@@ -283,7 +284,7 @@ func TestSetAsideKeepsAllOfAKafkaRecord(t *testing.T) {
 			p.Attempts, p.RetryLater, p.Handler = 1, []time.Duration{0}, got.failThenSucceed(fx)
 			f.publish(&consumer.Message{ID: "a", Key: bytes.Repeat(anyBytes, 100), Body: body, Headers: headers, Time: time.UnixMilli(1_700_000_000_123)})
 			k := fx.start(p)
-			eventually(t, "tried twice", func() bool { return got.count() == 2 && fx.setAside() == 0 })
+			poll.Until(t, "tried twice", func() bool { return got.count() == 2 && fx.setAside() == 0 })
 			f.stopDrained(k)
 			got.requireSame(t)
 			require.Equal(t, body == nil, got.ms[1].Body == nil)
@@ -333,12 +334,12 @@ func TestOutageDuringDelayedRetryCountsNoAttempt(t *testing.T) {
 	for range 4 {
 		await(t, "the database fails during the handler", begun)
 		met := dials.Load() + 2 // to store the failure, and to probe
-		eventually(t, "the outage is noticed", func() bool { return dials.Load() >= met })
-		eventually(t, "the worker is paused", func() bool { return k.Health().State == consumer.Paused })
+		poll.Until(t, "the outage is noticed", func() bool { return dials.Load() >= met })
+		poll.Until(t, "the worker is paused", func() bool { return k.Health().State == consumer.Paused })
 		require.Equal(t, 3, fx.db.Int(t, "select attempts from %s.failed_messages"))
 		proxy.Accept()
 	}
-	eventually(t, "it has taken effect", func() bool { return fx.effects() == 1 })
+	poll.Until(t, "it has taken effect", func() bool { return fx.effects() == 1 })
 	k.stop()
 	fx.requireOneEffect("a", 4)
 	require.Equal(t, []int{4, 4, 4, 4, 4}, made.of("a"))

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"syscall"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestTerminatedProcessFinishesWhatIsInFlight(t *testing.T) {
@@ -22,10 +24,10 @@ func TestTerminatedProcessFinishesWhatIsInFlight(t *testing.T) {
 	c.expect("begun m0", "begun m1", "begun m2")
 	fx.requireNoTrace()
 	began := time.Now()
-	c.terminate()
+	c.Signal(syscall.SIGTERM)
 	c.expect("stopping")
-	c.command("release")
-	require.Zero(t, c.exitCode(), "exit code")
+	c.Send("release")
+	require.Zero(t, c.ExitCode(), "exit code")
 	require.Less(t, time.Since(began), 20*time.Second, "the default of DrainTimeout")
 	fx.requireEffects(all[:3]...)
 	fx.q.requireReady(7)
@@ -59,7 +61,7 @@ func TestNoGoroutineIsLeftWhenRunReturns(t *testing.T) {
 		await(t, "a handler begins", begun)
 	}
 	k.cancel()
-	eventually(t, "draining", func() bool { return k.Health().State == consumer.Draining })
+	poll.Until(t, "draining", func() bool { return k.Health().State == consumer.Draining })
 	close(finish)
 	require.NoError(t, k.wait())
 	k.pool.Close()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // stalling configures a worker with short timeouts and a proxy in front of the database.
@@ -48,7 +49,7 @@ func TestNetworkToPostgreSQLStallsUnderLoad(t *testing.T) {
 	require.Less(t, fx.db.Processed(t), len(all), "all done before the stall: no test of it")
 	proxy.Resume()
 	fx.requireSettled(all...)
-	eventually(t, "the worker has resumed", func() bool { return k.Health().OK() })
+	poll.Until(t, "the worker has resumed", func() bool { return k.Health().OK() })
 	rabbitFeed{fx}.stopDrained(k)
 	fx.requireNoAttemptCounted()
 }
@@ -105,7 +106,7 @@ func TestHandlerTimeoutAfterNetworkRecoveryCountsNoAttempt(t *testing.T) {
 	fx.q.send("times out", "pauses")
 	k := fx.start(p)
 	await(t, "the handler times out", timedOut)
-	eventually(t, "the worker is paused", func() bool { return k.Health().State == consumer.Paused })
+	poll.Until(t, "the worker is paused", func() bool { return k.Health().State == consumer.Paused })
 	proxy.Resume()
 	fx.requireSettled("times out", "pauses")
 	rabbitFeed{fx}.stopDrained(k)
@@ -142,7 +143,7 @@ func TestNetworkToPostgreSQLStallsAtTheCommit(t *testing.T) {
 	fx.requireEffects("first")
 	proxy.Resume()
 	fx.requireSettled("first", "stalled")
-	eventually(t, "the worker has resumed", func() bool { return k.Health().OK() })
+	poll.Until(t, "the worker has resumed", func() bool { return k.Health().OK() })
 	rabbitFeed{fx}.stopDrained(k)
 	fx.requireNoAttemptCounted()
 }
@@ -165,12 +166,12 @@ func TestNetworkToRabbitMQStalls(t *testing.T) {
 	all := ids("m", 400)
 	fx.q.send(all...)
 	k := fx.start(p)
-	eventually(t, "the load is under way", func() bool { return fx.db.Processed(t) > 20 })
+	poll.Until(t, "the load is under way", func() bool { return fx.db.Processed(t) > 20 })
 	proxy.Stall()
 	k.staysPaused(time.Second)
 	proxy.Resume()
 	fx.requireSettled(all...)
-	eventually(t, "the worker has resumed", func() bool { return k.Health().OK() })
+	poll.Until(t, "the worker has resumed", func() bool { return k.Health().OK() })
 	fx.q.send("after")
 	fx.requireSettled(append(all, "after")...)
 	// Newer messages may overtake the redeliveries from the lost connection.

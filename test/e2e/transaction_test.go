@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // endsBySQL returns a handler that writes its effect, ends the transaction with sql, and returns nil.
@@ -32,7 +33,7 @@ func (fx *fixture) failOnce(h consumer.HandlerFunc[pgx.Tx]) {
 	p.Handler = h
 	p.Retry = consumer.Backoff{Min: time.Hour, Max: time.Hour}
 	k := fx.start(p)
-	eventually(fx.t, "the attempt has failed", func() bool {
+	poll.Until(fx.t, "the attempt has failed", func() bool {
 		streams := k.Health().Streams
 		return len(streams) == 1 && streams[0].Retrying == 1
 	})
@@ -75,7 +76,7 @@ func TestHandlerThatCommitsBySQLIsReportedAndTakesEffectOnce(t *testing.T) {
 	require.Equal(t, 1, fx.log.count("the handler ended its transaction by SQL"))
 
 	k := fx.start(fx.workerConfig())
-	eventually(t, "a duplicate", func() bool { return fx.log.count(lineDuplicate) == 1 })
+	poll.Until(t, "a duplicate", func() bool { return fx.log.count(lineDuplicate) == 1 })
 	k.stop()
 	fx.requireEffects("a")
 	fx.q.requireReady(0)

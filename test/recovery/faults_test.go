@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/workers"
 )
 
@@ -28,16 +29,16 @@ var faults = []fault{
 }
 
 func failHandler(s *service, traffic func()) {
-	s.worker.send(s.t, "fail")
+	s.worker.Send("fail")
 	traffic()
-	s.worker.send(s.t, "heal")
+	s.worker.Send("heal")
 }
 
 // sendPoison lasts until an operator discards the message. With KeepOrder it blocks its key until then.
 func sendPoison(s *service, traffic func()) {
 	s.publish(s.message("poison", payment{Account: "0", Poison: true}))
 	traffic()
-	require.True(s.t, await(waitLimit, func() bool {
+	require.True(s.t, poll.Within(waitLimit, func() bool {
 		return s.db.Int(s.t, `select count(*) from %s.failed_messages where message_id = 'poison' and reason <> $1`, string(consumer.ReasonBehind)) > 0
 	}))
 	require.NoError(s.t, s.operator().Discard(s.t.Context(), subscriber, "poison", "a test"))
@@ -60,9 +61,9 @@ func pause(s *service, traffic func()) {
 		pauseFromOutside(s, traffic)
 		return
 	}
-	s.worker.send(s.t, "pause")
+	s.worker.Send("pause")
 	traffic()
-	s.worker.send(s.t, "resume")
+	s.worker.Send("resume")
 }
 
 // pauseFromOutside is an operator's pause, since an app does not expose its runners.
@@ -84,11 +85,11 @@ func redeploy(s *service, traffic func()) {
 	old := s.worker
 	s.startWorker()
 	traffic()
-	old.stop(s.t)
+	old.Stop()
 }
 
 func killWorker(s *service, traffic func()) {
-	s.worker.kill()
+	s.worker.Kill()
 	traffic()
 	s.startWorker()
 }

@@ -27,7 +27,9 @@ import (
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 )
 
 const (
@@ -44,7 +46,7 @@ type service struct {
 	db        *pgtest.DB
 	link      *link
 	publisher brokers.Publisher
-	worker    *process
+	worker    *subprocess.Process
 
 	failedRuns atomic.Int64 // of the handler
 	events     sync.Map     // the numbers of the payments whose event was published
@@ -162,21 +164,9 @@ func (s *service) backlog() int {
 	return int(s.sent.Load()) - s.db.Int(s.t, `select count(*) from %s.entries`)
 }
 
-// await reports whether done became true within limit.
-func await(limit time.Duration, done func() bool) bool {
-	ticks := time.NewTicker(tick)
-	defer ticks.Stop()
-	for deadline := time.Now().Add(limit); !done(); <-ticks.C {
-		if time.Now().After(deadline) {
-			return false
-		}
-	}
-	return true
-}
-
 func (s *service) awaitDrained() {
 	s.t.Helper()
-	drained := await(waitLimit, func() bool { return s.backlog() <= 0 })
+	drained := poll.Within(waitLimit, func() bool { return s.backlog() <= 0 })
 	require.True(s.t, drained, "%d payments still wait, %d in failed_messages", s.backlog(), s.db.Int(s.t, `select count(*) from %s.failed_messages`))
 }
 
@@ -187,7 +177,7 @@ func (s *service) audit() {
 	sent := int(s.sent.Load())
 	if s.cfg.Dispatcher {
 		published := 0
-		all := await(waitLimit, func() bool {
+		all := poll.Within(waitLimit, func() bool {
 			for ; published < sent; published++ {
 				if _, ok := s.events.Load(strconv.Itoa(published)); !ok {
 					return false
@@ -197,7 +187,7 @@ func (s *service) audit() {
 		})
 		assert.True(t, all, "the event of payment %d was not published", published)
 	}
-	s.worker.stop(t)
+	s.worker.Stop()
 	assert.Equal(t, sent, s.db.Int(t, `select count(*) from %s.entries`), "entries")
 	assert.Equal(t, sent, s.db.Int(t, `select count(distinct number) from %s.entries`), "payments with an entry")
 	assert.Equal(t, sent, s.booked(), "the sum of the balances")

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 const (
@@ -39,7 +40,7 @@ func testRecoveryTime(t *testing.T, o options) {
 	// The level includes the messages that are being processed, and those of two steps of the load.
 	level := int(2 * rate * tick.Seconds())
 	peak := 0
-	await(2*time.Second, func() bool {
+	poll.Within(2*time.Second, func() bool {
 		peak = max(peak, s.backlog())
 		return false
 	})
@@ -52,7 +53,7 @@ func testRecoveryTime(t *testing.T, o options) {
 		ended := time.Now()
 		highest := s.backlog()
 		limit := 3*ended.Sub(before.began) + retryDelay
-		recovered := await(limit, func() bool { return s.backlog() <= level })
+		recovered := poll.Within(limit, func() bool { return s.backlog() <= level })
 		require.True(t, recovered, "%s: the backlog was %d before and %d after the fault, and is %d after %v", f.name, level, highest, s.backlog(), limit)
 		t.Logf("%-16s backlog %5d, recovered in %4.1f of %4.1f s; %s",
 			f.name, highest, time.Since(ended).Seconds(), limit.Seconds(), s.checkCost(f.name, before))

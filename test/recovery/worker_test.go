@@ -11,7 +11,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
@@ -28,6 +27,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/retention"
 )
@@ -215,63 +215,11 @@ func (eventReporter) Publish(_ context.Context, ms []*consumer.Message) []error 
 	return nil
 }
 
-// process is the test's side of a worker process.
-type process struct {
-	cmd      *exec.Cmd
-	commands io.Writer
-	exited   chan struct{}
-}
-
 // startProcess calls onLine for each line that the worker prints.
-func startProcess(t *testing.T, cfg workerConfig, onLine func(string)) *process {
+func startProcess(t *testing.T, cfg workerConfig, onLine func(string)) *subprocess.Process {
 	encoded, err := json.Marshal(cfg)
 	require.NoError(t, err)
-	self, err := os.Executable()
-	require.NoError(t, err)
-	log, err := os.CreateTemp(t.TempDir(), "log")
-	require.NoError(t, err)
-	defer log.Close()
-
-	p := &process{cmd: exec.Command(self), exited: make(chan struct{})}
-	p.cmd.Env = append(os.Environ(), workerVariable+"="+string(encoded))
-	p.cmd.Stderr = log
-	p.commands, err = p.cmd.StdinPipe()
-	require.NoError(t, err)
-	out, err := p.cmd.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, p.cmd.Start())
-	go func() {
-		defer close(p.exited)
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			onLine(lines.Text())
-		}
-		_ = p.cmd.Wait() // stop reports the exit status
-	}()
-	t.Cleanup(func() {
-		p.kill()
-		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("the end of a worker's log:\n%s", text[max(0, len(text)-2000):])
-		}
-	})
-	return p
-}
-
-func (p *process) send(t *testing.T, command string) {
-	_, err := fmt.Fprintln(p.commands, command)
-	require.NoError(t, err)
-}
-
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // fails if the process has exited
-	<-p.exited
-}
-
-func (p *process) stop(t *testing.T) {
-	require.NoError(t, p.cmd.Process.Signal(syscall.SIGTERM))
-	select {
-	case <-p.exited:
-		require.True(t, p.cmd.ProcessState.Success(), "the worker ended with %v", p.cmd.ProcessState)
-	case <-time.After(waitLimit):
-		require.Fail(t, "the worker does not stop")
-	}
+	cmd := subprocess.Self(t, workerVariable+"="+string(encoded))
+	cmd.Stdout = subprocess.Lines(onLine)
+	return subprocess.Start(t, cmd)
 }

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,6 +25,7 @@ import (
 	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/retention"
 	"github.com/ackafter/ackafter/steps"
@@ -153,18 +153,9 @@ func (r *run) startWorker(generation int) (kill func()) {
 	socket, err := r.listener.File()
 	require.NoError(r.t, err)
 	defer socket.Close()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), "SAGA_WORKER="+string(encoded), "DATABASE_URL="+pgtest.URL(r.t))
+	cmd := subprocess.Self(r.t, "SAGA_WORKER="+string(encoded), "DATABASE_URL="+pgtest.URL(r.t))
 	cmd.ExtraFiles = []*os.File{socket}
-	cmd.Stdout = os.Stdout
-	cmd.Stderr = os.Stderr
-	_, err = cmd.StdinPipe() // the worker exits when this process does
-	require.NoError(r.t, err)
-	require.NoError(r.t, cmd.Start())
-	return sync.OnceFunc(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
+	return subprocess.Start(r.t, cmd).Kill
 }
 
 // submit is a client that gives up after a few tries. If the steps are scoped by the order, it may

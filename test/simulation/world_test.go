@@ -56,7 +56,7 @@ type process struct {
 // simulate runs f in fake time, and then requires that each message has had one effect.
 func simulate(t *testing.T, f func(w *world)) {
 	t.Parallel()
-	db := pgtest.ForMessages(t, pgtest.URL(t))
+	db := pgtest.New(t)
 	db.MustExec(t, clockSQL)
 	db.MustExec(t, `create table %s.effects (position bigserial, number int, key text, latency interval)`)
 	synctest.Test(t, func(t *testing.T) {

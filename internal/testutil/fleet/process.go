@@ -4,18 +4,13 @@
 package fleet
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
-	"os"
-	"os/exec"
-	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 )
 
 // specVariable holds the JSON form of a Spec in a process of the fleet.
@@ -49,11 +44,7 @@ func New(t *testing.T, db *pgtest.DB) *Fleet {
 }
 
 // Process is a running process. It is killed when the test ends.
-type Process struct {
-	t    *testing.T
-	cmd  *exec.Cmd
-	wait func() error
-}
+type Process = subprocess.Process
 
 // Start starts a process. The test's TestMain must call [Main].
 func (f *Fleet) Start(spec Spec) *Process {
@@ -61,38 +52,5 @@ func (f *Fleet) Start(spec Spec) *Process {
 	spec.Schema = f.Schema
 	encoded, err := json.Marshal(spec)
 	require.NoError(f.t, err)
-	program, err := os.Executable()
-	require.NoError(f.t, err)
-
-	var log bytes.Buffer
-	cmd := exec.CommandContext(context.WithoutCancel(f.t.Context()), program)
-	cmd.Env = append(os.Environ(), specVariable+"="+string(encoded))
-	cmd.Stderr = &log
-	_, err = cmd.StdinPipe() // the process exits when this closes, even if the test is killed
-	require.NoError(f.t, err)
-	require.NoError(f.t, cmd.Start())
-	p := &Process{t: f.t, cmd: cmd, wait: sync.OnceValue(cmd.Wait)}
-	f.t.Cleanup(func() {
-		p.Kill()
-		if f.t.Failed() {
-			f.t.Logf("the process %d of %q logged:\n%.3000s", p.PID(), spec.Subscriber, &log)
-		}
-	})
-	return p
-}
-
-// PID returns the process ID, as its heartbeats report it.
-func (p *Process) PID() int { return p.cmd.Process.Pid }
-
-// Kill ends the process with SIGKILL.
-func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill() // fails only if it has ended
-	_ = p.wait()
-}
-
-// Stop ends the process with SIGTERM, and requires a clean exit.
-func (p *Process) Stop() {
-	p.t.Helper()
-	require.NoError(p.t, p.cmd.Process.Signal(syscall.SIGTERM))
-	require.NoError(p.t, p.wait())
+	return subprocess.Start(f.t, subprocess.Self(f.t, specVariable+"="+string(encoded)))
 }

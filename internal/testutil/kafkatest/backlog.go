@@ -13,6 +13,7 @@ import (
 	kafkago "github.com/segmentio/kafka-go"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // LargeMessage is the size of the messages of WriteLarge.
@@ -93,7 +94,7 @@ func HeapDuringPause(t *testing.T, source consumer.Source, b Backlog) int {
 			t.Error(err)
 		}
 	}()
-	Eventually(t, "every partition holds a message", func() bool {
+	poll.Until(t, "every partition holds a message", func() bool {
 		holding := 0
 		for _, s := range runner.Health().Streams {
 			holding += min(s.Held, 1)
@@ -103,10 +104,10 @@ func HeapDuringPause(t *testing.T, source consumer.Source, b Backlog) int {
 	time.Sleep(b.Pause)
 	grown := growthAtRest(before, b.Expected)
 	runner.Resume()
-	Eventually(t, "most messages are handled", func() bool { return in.count() >= in.measureAt })
+	poll.Until(t, "most messages are handled", func() bool { return in.count() >= in.measureAt })
 	grown = max(grown, growthAtRest(before, b.Expected)) // handled messages must not stay in memory
 	close(in.measured)
-	Eventually(t, "all messages are handled", func() bool { return in.count() == b.Messages })
+	poll.Until(t, "all messages are handled", func() bool { return in.count() == b.Messages })
 	t.Logf("%d partitions held %d MiB", b.Partitions, grown>>20)
 	return grown
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	kafkago "github.com/segmentio/kafka-go"
+
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Delete deletes the topic, and waits until the broker has heard of that. The answer is the
@@ -24,7 +26,7 @@ func (c *Topic) Delete() {
 // awaitPartitions waits until the broker knows of n partitions; a topic that is gone has none.
 func (c *Topic) awaitPartitions(n int) {
 	c.T.Helper()
-	Eventually(c.T, "the broker knows of the change", func() bool {
+	poll.Until(c.T, "the broker knows of the change", func() bool {
 		meta, err := c.API.Metadata(c.T.Context(), &kafkago.MetadataRequest{Topics: []string{c.Name}})
 		return err == nil && len(meta.Topics[0].Partitions) == n
 	})
@@ -34,7 +36,7 @@ func (c *Topic) awaitPartitions(n int) {
 func (c *Topic) awaitLeaders(partitions int) {
 	c.T.Helper()
 	for p := range partitions {
-		Eventually(c.T, "the partition has a leader", func() bool {
+		poll.Until(c.T, "the partition has a leader", func() bool {
 			res, err := c.API.ListOffsets(c.T.Context(), &kafkago.ListOffsetsRequest{
 				Topics: map[string][]kafkago.OffsetRequest{c.Name: {kafkago.LastOffsetOf(p)}},
 			})
@@ -47,7 +49,7 @@ func (c *Topic) awaitLeaders(partitions int) {
 func (c *Topic) Remake(partitions int) {
 	c.T.Helper()
 	c.Delete()
-	Eventually(c.T, "the brokers have deleted the topic", func() bool { return c.TryCreate(partitions) })
+	poll.Until(c.T, "the brokers have deleted the topic", func() bool { return c.TryCreate(partitions) })
 }
 
 // TryCreate creates the topic, and returns false if it still exists.

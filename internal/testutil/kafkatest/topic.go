@@ -18,6 +18,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -73,7 +74,7 @@ func NewVia(t testing.TB, dial Dial, brokers []string, partitions int) *Topic {
 func (c *Topic) Create(partitions int) {
 	c.T.Helper()
 	var err error
-	Eventually(c.T, "the controller is there", func() bool { // which a busy machine may take away for a moment
+	poll.Until(c.T, "the controller is there", func() bool { // which a busy machine may take away for a moment
 		err = c.tryCreate(partitions)
 		return !errors.Is(err, kafkago.BrokerNotAvailable)
 	})
@@ -200,7 +201,7 @@ func (c *Topic) Configure(name, value string) {
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	Eventually(c.T, "the broker knows of the change", func() bool {
+	poll.Until(c.T, "the broker knows of the change", func() bool {
 		now, err := c.API.DescribeConfigs(c.T.Context(), &kafkago.DescribeConfigsRequest{
 			Resources: []kafkago.DescribeConfigRequestResource{{ResourceType: kafkago.ResourceTypeTopic, ResourceName: c.Name, ConfigNames: []string{name}}},
 		})

@@ -50,7 +50,7 @@ func Run(t *testing.T, open Opener, create func(*testing.T) Broker) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := &scenario{Broker: create(t), t: t, db: pgtest.ForMessages(t, pgtest.URL(t)), open: open, acked: map[string]int{}}
+			s := &scenario{Broker: create(t), t: t, db: pgtest.New(t), open: open, acked: map[string]int{}}
 			s.db.MustExec(t, `create table %s.effects (id text)`)
 			fault(s)
 			assert.Equal(t, payments, s.db.Int(t, `select count(distinct id) from %s.effects`), "payments with an effect")

@@ -22,11 +22,11 @@ const (
 )
 
 // Until waits until done returns true, and fails the test after [Timeout].
-// what completes the sentence "timed out waiting for".
+// what describes the state, for that failure.
 func Until(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	if !Within(Timeout, done) {
-		t.Fatalf("timed out after %v waiting for %s", Timeout, what)
+		t.Fatalf("timed out after %v waiting for: %s", Timeout, what)
 	}
 }
 
@@ -38,7 +38,7 @@ func Equal[T any](t testing.TB, what string, want T, get func() T) {
 		got = get()
 		return assert.ObjectsAreEqual(want, got)
 	})
-	require.Equal(t, want, got, "timed out after %v waiting for %s", Timeout, what)
+	require.Equal(t, want, got, "timed out after %v waiting for: %s", Timeout, what)
 }
 
 // Within reports whether done returns true within timeout. The last check starts after the

@@ -10,8 +10,8 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -50,5 +50,5 @@ func (f *fixture) withEvents(downstream *fixture) option {
 
 func (f *fixture) awaitEmptyOutbox() {
 	f.t.Helper()
-	kafkatest.Eventually(f.t, "every event is published", func() bool { return f.db.Int(f.t, "select count(*) from %s.outbox") == 0 })
+	poll.Until(f.t, "every event is published", func() bool { return f.db.Int(f.t, "select count(*) from %s.outbox") == 0 })
 }

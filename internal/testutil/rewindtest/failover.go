@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -75,7 +75,7 @@ func HiddenFailover(t *testing.T, newSource NewSource) {
 	c.awaitLedger(numbers(0, 3))
 	require.NoError(t, w.stop())
 	w = c.start()
-	kafkatest.Eventually(t, "the partition is assigned", func() bool { return len(w.Health().Streams) == 1 })
+	poll.Until(t, "the partition is assigned", func() bool { return len(w.Health().Streams) == 1 })
 	require.NoError(t, c.StopReplication(t.Context()))
 	c.send(3)
 	c.awaitLedger(numbers(0, 6))
@@ -111,7 +111,7 @@ func FailoverUnderLoad(t *testing.T, newSource NewSource) {
 	require.NoError(t, c.StopReplication(t.Context()))
 	sendPhase()
 	downstream.awaitKeyOrder(c.sent, keys) // these effects and events are about to be lost
-	kafkatest.Eventually(t, "every offset is committed", func() bool { return c.Committed(0)+c.Committed(1)+c.Committed(2) == int64(c.sent) })
+	poll.Until(t, "every offset is committed", func() bool { return c.Committed(0)+c.Committed(1)+c.Committed(2) == int64(c.sent) })
 	sendPhase()
 	require.NoError(t, c.Primary.Kill(t.Context()))
 	sendPhase()
@@ -129,7 +129,7 @@ func FailoverUnderLoad(t *testing.T, newSource NewSource) {
 // remainder modulo keys in ascending order.
 func (f *fixture) awaitKeyOrder(n, keys int) {
 	f.t.Helper()
-	kafkatest.Eventually(f.t, "the ledger is complete", func() bool { return f.db.Int(f.t, "select count(distinct n) from %s.ledger") >= n })
+	poll.Until(f.t, "the ledger is complete", func() bool { return f.db.Int(f.t, "select count(distinct n) from %s.ledger") >= n })
 	require.Equal(f.t, n, f.booked())
 	require.Zero(f.t, f.db.Int(f.t, `select count(*) from (select n < lag(n) over (partition by mod(n, $1::int) order by position) as overtaken
 from %s.ledger) entries where overtaken`, keys))

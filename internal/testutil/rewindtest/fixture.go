@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // fixture is a topic with one partition, whose messages are numbered and have one key, and a ledger.
@@ -30,7 +31,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, newSource NewSource, databaseURL string) *fixture {
-	f := &fixture{Topic: kafkatest.New(t, kafkatest.Brokers(t), 1), t: t, db: pgtest.ForMessages(t, databaseURL), newSource: newSource}
+	f := &fixture{Topic: kafkatest.New(t, kafkatest.Brokers(t), 1), t: t, db: pgtest.On(t, databaseURL), newSource: newSource}
 	f.pool = f.db.Pool
 	f.db.MustExec(t, "create table %s.ledger (n int, position serial)")
 	return f
@@ -100,7 +101,7 @@ func (f *fixture) process(n int, options ...option) {
 
 func (f *fixture) awaitCommit() {
 	f.t.Helper()
-	kafkatest.Eventually(f.t, "every offset is committed", func() bool { return f.Committed(0) == int64(f.sent) })
+	poll.Until(f.t, "every offset is committed", func() bool { return f.Committed(0) == int64(f.sent) })
 }
 
 func (f *fixture) booked() int { return f.db.Int(f.t, "select count(*) from %s.ledger") }
@@ -108,7 +109,7 @@ func (f *fixture) booked() int { return f.db.Int(f.t, "select count(*) from %s.l
 // awaitLedger waits until the ledger has want, in that order.
 func (f *fixture) awaitLedger(want []int) {
 	f.t.Helper()
-	kafkatest.Eventually(f.t, "the ledger is complete", func() bool { return f.booked() >= len(want) })
+	poll.Until(f.t, "the ledger is complete", func() bool { return f.booked() >= len(want) })
 	var got []int
 	require.NoError(f.t, f.db.QueryRow(f.t.Context(), f.db.SQL("select array_agg(n order by position) from %s.ledger")).Scan(&got))
 	require.Equal(f.t, want, got)
@@ -133,7 +134,7 @@ func (f *fixture) backup() (restore func()) {
 	}
 	f.db.MustExec(f.t, copies)
 	return func() {
-		kafkatest.Eventually(f.t, "the restore does not deadlock with a worker", func() bool {
+		poll.Until(f.t, "the restore does not deadlock with a worker", func() bool {
 			_, err := f.db.Exec(f.t.Context(), deletes+inserts)
 			return err == nil
 		})

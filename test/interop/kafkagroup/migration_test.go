@@ -20,6 +20,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 const (
@@ -60,7 +61,7 @@ type group struct {
 
 func newGroup(t *testing.T, id consumer.IDFunc) *group {
 	t.Parallel()
-	g := &group{t: t, db: pgtest.ForMessages(t, pgtest.URL(t)), topic: kafkatest.New(t, kafkatest.Brokers(t), partitions), id: id}
+	g := &group{t: t, db: pgtest.New(t), topic: kafkatest.New(t, kafkatest.Brokers(t), partitions), id: id}
 	g.db.MustExec(t, "create table %s.bookings (position serial, key text, event int, member text)")
 	return g
 }
@@ -93,7 +94,7 @@ func (g *group) migrate(copies int, stages ...member) (sent int) {
 func (g *group) awaitActive(members int) {
 	for range 2 { // the first round may count events from before the rebalance
 		since := g.db.Int(g.t, "select coalesce(max(position), 0) from %s.bookings")
-		kafkatest.Eventually(g.t, "every member processes events", func() bool {
+		poll.Until(g.t, "every member processes events", func() bool {
 			return g.db.Int(g.t, "select count(distinct member) from %s.bookings where position > $1", since) == members
 		})
 	}
@@ -103,7 +104,7 @@ func (g *group) requireOneEffectEach(events, records int) {
 	// On a slow machine the load lasts longer and leaves a larger backlog, so only progress is timed.
 	for committed := 0; committed != records; {
 		before := committed
-		kafkatest.Eventually(g.t, "more offsets are committed", func() bool {
+		poll.Until(g.t, "more offsets are committed", func() bool {
 			committed = 0
 			for p := range partitions {
 				committed += int(g.topic.Committed(p))

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // After one of two topics is deleted and the group rebalances, the other is still read, and Health
@@ -27,7 +28,7 @@ func TestOneTopicDeleted(t *testing.T) {
 		stays.Send(0, "before")
 		w.Want("before")
 		other := kafkatest.Start(t, config)
-		kafkatest.Eventually(t, "two members", func() bool { return len(other.Source.Partitions()) == 2 })
+		poll.Until(t, "two members", func() bool { return len(other.Source.Partitions()) == 2 })
 		_, err := goes.API.DeleteTopics(t.Context(), &kafkago.DeleteTopicsRequest{Topics: []string{goes.Name}})
 		if err != nil {
 			t.Fatal(err)
@@ -37,7 +38,7 @@ func TestOneTopicDeleted(t *testing.T) {
 		if d := w.Next(); string(d.Body) != "after" { // a rebalance may have ended its stream already
 			t.Errorf("%q comes, want after", d.Body)
 		}
-		kafkatest.Eventually(t, "Health says what is missing", func() bool {
+		poll.Until(t, "Health says what is missing", func() bool {
 			err := w.Source.Health()
 			return errors.Is(err, kafkago.UnknownTopicOrPartition) && strings.Contains(err.Error(), goes.Name)
 		})

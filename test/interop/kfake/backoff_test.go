@@ -13,6 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Joining fails at first. The waits begin with Backoff.Min, not with Backoff.Max.
@@ -49,7 +50,7 @@ func TestGroupIsFull(t *testing.T) {
 		return res, nil, full.Load()
 	})
 	w := kafkatest.Start(t, topic.Config())
-	kafkatest.Eventually(t, "Health says why", func() bool {
+	poll.Until(t, "Health says why", func() bool {
 		err := w.Source.Health()
 		return errors.Is(err, consumer.ErrOutage) && strings.Contains(err.Error(), "group.max.size")
 	})

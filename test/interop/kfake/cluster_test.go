@@ -19,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
@@ -59,7 +60,7 @@ func testOfflinePartition(t *testing.T, c *servers.KafkaCluster) {
 	partitions, err := c.Partitions(t.Context(), "app")
 	require.NoError(t, err)
 	require.NoError(t, c.Nodes[partitions[0].Leader.ID].Kill(t.Context()))
-	kafkatest.Eventually(t, "the partition has no leader", func() bool {
+	poll.Until(t, "the partition has no leader", func() bool {
 		err := p.Publish(t.Context(), []*consumer.Message{{Topic: "app", Key: []byte{0}}})[0]
 		require.ErrorIs(t, err, brokers.ErrBackPressure)
 		return errors.Is(err, kafkago.LeaderNotAvailable)

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // If a timed-out commit is applied after a later one, the later one is repeated.
@@ -35,12 +36,12 @@ func TestCommitOvertaken(t *testing.T) {
 		w := kafkatest.Start(t, topic.Defaults())
 		both := w.Take(2)
 		both[0].Ack()
-		kafkatest.Eventually(t, "the commit is on its way", func() bool { return held.Load() > 0 })
+		poll.Until(t, "the commit is on its way", func() bool { return held.Load() > 0 })
 		both[1].Ack()
-		kafkatest.Eventually(t, "the later one is there", func() bool { return topic.Committed(0) == 2 })
+		poll.Until(t, "the later one is there", func() bool { return topic.Committed(0) == 2 })
 		close(arrive)
-		kafkatest.Eventually(t, "the later one comes again", func() bool { return came.Load() && again.Load() > 0 })
-		kafkatest.Eventually(t, "and stays", func() bool { return topic.Committed(0) == 2 })
+		poll.Until(t, "the later one comes again", func() bool { return came.Load() && again.Load() > 0 })
+		poll.Until(t, "and stays", func() bool { return topic.Committed(0) == 2 })
 		w.Stop()
 		if at := topic.Committed(0); at != 2 {
 			t.Errorf("committed is %d at the end", at)

@@ -20,6 +20,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // firstByte chooses the partition by the first byte of the key.
@@ -60,7 +61,7 @@ func TestDiscoveredBrokersReplaceTheListedOne(t *testing.T) {
 	require.NoError(t, o.cluster.MoveTopicPartition(o.Name, 0, o.cluster.CoordinatorFor(o.Group)))
 	o.Send(0, "a")
 	w.Want("a")
-	kafkatest.Eventually(t, "the offset is committed", func() bool { return o.Committed(0) == 1 })
+	poll.Until(t, "the offset is committed", func() bool { return o.Committed(0) == 1 })
 }
 
 func TestStartsWithAnOfflinePartition(t *testing.T) {
@@ -126,7 +127,7 @@ func TestClosedConnectionIsNoFailure(t *testing.T) {
 	first.Ack()
 	for _, key := range []kmsg.Key{kmsg.Heartbeat, kmsg.Fetch, kmsg.OffsetCommit, kmsg.Metadata, kmsg.Heartbeat} {
 		expire.Store(int32(key))
-		kafkatest.Eventually(t, fmt.Sprint("a connection is closed at ", key.Name()), func() bool {
+		poll.Until(t, fmt.Sprint("a connection is closed at ", key.Name()), func() bool {
 			topic.Send(0, "a")
 			w.Want("a")
 			return expire.Load() < 0
@@ -167,7 +168,7 @@ func TestHeartbeatsAreRetriedWithinTheSession(t *testing.T) {
 		require.False(t, syncutil.Closed(held.Ended))
 
 		network.Kill()
-		kafkatest.Eventually(t, "the partition is given up when the session expires", func() bool { return syncutil.Closed(held.Ended) })
+		poll.Until(t, "the partition is given up when the session expires", func() bool { return syncutil.Closed(held.Ended) })
 	})
 }
 

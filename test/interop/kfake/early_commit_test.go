@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // A starting partition commits for all partitions. One whose offset is rejected in that commit is
@@ -52,7 +53,7 @@ func TestRefusedWhileAnotherPartitionBegins(t *testing.T) {
 	w := kafkatest.Start(t, config)
 	w.Want("first")
 	begins.Store(true)
-	kafkatest.Eventually(t, "the other partition commits", func() bool { return refused.Load() > 0 })
+	poll.Until(t, "the other partition commits", func() bool { return refused.Load() > 0 })
 	bodies := make([]string, 8)
 	for i := range bodies {
 		bodies[i] = fmt.Sprint(i)

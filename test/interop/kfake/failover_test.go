@@ -16,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // The group moves to another coordinator. Commits follow it.
@@ -39,14 +40,14 @@ func TestCoordinatorMoves(t *testing.T) {
 	}()
 	for i := range 5 {
 		topic.Send(0, fmt.Sprint(i))
-		kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == int64(i+1) })
+		poll.Until(t, "it is committed", func() bool { return topic.Committed(0) == int64(i+1) })
 		before := c.CoordinatorFor(topic.Group)
-		kafkatest.Eventually(t, "the coordinator is another broker", func() bool {
+		poll.Until(t, "the coordinator is another broker", func() bool {
 			c.RehashCoordinators()
 			return c.CoordinatorFor(topic.Group) != before
 		})
 	}
-	kafkatest.Eventually(t, "healthy", func() bool { return source.Health() == nil })
+	poll.Until(t, "healthy", func() bool { return source.Health() == nil })
 	stop()
 	if err := <-done; err != nil {
 		t.Errorf("Run: %v", err)
@@ -208,7 +209,7 @@ func TestOvertakenByRetention(t *testing.T) {
 				next = offsetOf(d) + 1
 				d.Ack()
 			}
-			kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == 20 })
+			poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 20 })
 			w.Stop()
 		}
 	})
@@ -243,7 +244,7 @@ func TestOvertakenWithMessagesInMemory(t *testing.T) {
 		topic.Send(0, "5", "6", "7")
 		deleteUpTo(t, topic, 7)
 		close(deleted)
-		kafkatest.Eventually(t, "the member notices", func() bool { return looked.Load() >= 4 })
+		poll.Until(t, "the member notices", func() bool { return looked.Load() >= 4 })
 		for _, d := range held {
 			d.Ack()
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func offsetOf(d kafkatest.Delivery) int64 { return d.Raw.(*kafka.Record).Offset }
@@ -77,7 +78,7 @@ func TestLogStartBeyondCommit(t *testing.T) {
 				continue
 			}
 			if policy == kafka.OutOfRangeLast {
-				kafkatest.Eventually(t, "the end is committed", func() bool { return topic.Committed(0) == 5 })
+				poll.Until(t, "the end is committed", func() bool { return topic.Committed(0) == 5 })
 				topic.Send(0, "5")
 			}
 			w.Want(want)
@@ -102,7 +103,7 @@ func TestLostCommitReply(t *testing.T) {
 	})
 	w := kafkatest.Start(t, topic.Config())
 	w.Want("a", "b")
-	kafkatest.Eventually(t, "it is committed all the same", func() bool { return topic.Committed(0) == 2 })
+	poll.Until(t, "it is committed all the same", func() bool { return topic.Committed(0) == 2 })
 	if n := last.Load(); n < 2 {
 		t.Errorf("the commit that was lost was sent %d times", n)
 	}
@@ -118,14 +119,14 @@ func TestFencedCommit(t *testing.T) {
 	refusedAgain := func() {
 		t.Helper()
 		before := fence.refused.Load()
-		kafkatest.Eventually(t, "a commit is refused again and again", func() bool { return fence.refused.Load() >= before+3 })
+		poll.Until(t, "a commit is refused again and again", func() bool { return fence.refused.Load() >= before+3 })
 	}
 	fence.up.Store(true)
 	w := kafkatest.Start(t, topic.Config())
 	refusedAgain()
 	fence.up.Store(false)
-	kafkatest.Eventually(t, "the beginning is committed", func() bool { return topic.Committed(0) == 0 })
-	kafkatest.Eventually(t, "healthy", func() bool { return w.Source.Health() == nil })
+	poll.Until(t, "the beginning is committed", func() bool { return topic.Committed(0) == 0 })
+	poll.Until(t, "healthy", func() bool { return w.Source.Health() == nil })
 	fence.up.Store(true)
 	w.Want("a", "b")
 	refusedAgain()
@@ -136,7 +137,7 @@ func TestFencedCommit(t *testing.T) {
 		t.Errorf("the partition is %+v, want 2 settled and 0 committed", p)
 	}
 	fence.up.Store(false)
-	kafkatest.Eventually(t, "it is committed later", func() bool { return topic.Committed(0) == 2 })
+	poll.Until(t, "it is committed later", func() bool { return topic.Committed(0) == 2 })
 }
 
 // fence rejects commits while it is up.
@@ -177,7 +178,7 @@ func TestCoordinatorGone(t *testing.T) {
 		topic.Send(0, "a")
 		w := kafkatest.Start(t, topic.Defaults())
 		w.Want("a")
-		kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
+		poll.Until(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
 		var away atomic.Bool
 		away.Store(true)
 		for _, key := range []kmsg.Key{kmsg.Heartbeat, kmsg.FindCoordinator} {
@@ -189,13 +190,13 @@ func TestCoordinatorGone(t *testing.T) {
 				return nil, errors.New("away"), true
 			})
 		}
-		kafkatest.Eventually(t, "unhealthy", func() bool { return w.Source.Health() != nil })
-		kafkatest.Eventually(t, "an outage", func() bool { return errors.Is(w.Source.Health(), consumer.ErrOutage) })
+		poll.Until(t, "unhealthy", func() bool { return w.Source.Health() != nil })
+		poll.Until(t, "an outage", func() bool { return errors.Is(w.Source.Health(), consumer.ErrOutage) })
 		topic.Send(0, "b")
 		time.Sleep(5 * time.Minute) // longer than the session and every timeout
 		away.Store(false)
 		w.Want("b")
-		kafkatest.Eventually(t, "healthy again", func() bool { return w.Source.Health() == nil })
+		poll.Until(t, "healthy again", func() bool { return w.Source.Health() == nil })
 	})
 }
 
@@ -319,7 +320,7 @@ func TestCompacted(t *testing.T) {
 	if n > 15 {
 		t.Errorf("%d of 20 messages are left: that is no test of compaction", n)
 	}
-	kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == 20 })
+	poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 20 })
 }
 
 // A member can start while a new leader cannot report the end of its log yet.

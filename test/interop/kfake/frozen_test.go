@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // The first broker has frozen: it accepts connections, and never answers. The
@@ -50,7 +51,7 @@ func TestFrozenInSASL(t *testing.T) {
 			return &freezing{Conn: conn, handshakes: &handshakes}, err
 		}
 		w := kafkatest.Start(t, config)
-		kafkatest.Eventually(t, "a member", func() bool { return w.Source.Health() == nil })
+		poll.Until(t, "a member", func() bool { return w.Source.Health() == nil })
 	})
 }
 

@@ -13,13 +13,14 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // owns waits until each of the workers has n partitions.
 func owns(t *testing.T, n int, workers ...*kafkatest.Worker) {
 	t.Helper()
 	for _, w := range workers {
-		kafkatest.Eventually(t, fmt.Sprint(n, " partitions"), func() bool { return len(w.Source.Partitions()) == n })
+		poll.Until(t, fmt.Sprint(n, " partitions"), func() bool { return len(w.Source.Partitions()) == n })
 	}
 }
 
@@ -47,7 +48,7 @@ func joinAsKafkaGo(t *testing.T, group string, topic *kafkatest.Topic) (has func
 	t.Cleanup(func() { <-done })
 	return func(n int) {
 		t.Helper()
-		kafkatest.Eventually(t, fmt.Sprint(n, " partitions for kafka-go"), func() bool { return partitions.Load() == int64(n) })
+		poll.Until(t, fmt.Sprint(n, " partitions for kafka-go"), func() bool { return partitions.Load() == int64(n) })
 	}
 }
 
@@ -64,7 +65,7 @@ func TestGroupLedByKafkaGo(t *testing.T) {
 	own.Grow(3) // which the leader does not notice
 	own.Send(2, "new")
 	w.Want("new")
-	kafkatest.Eventually(t, "healthy", func() bool { return w.Source.Health() == nil })
+	poll.Until(t, "healthy", func() bool { return w.Source.Health() == nil })
 }
 
 func TestLeadingKafkaGo(t *testing.T) {

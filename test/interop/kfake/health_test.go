@@ -18,6 +18,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // sourceLog captures log output.
@@ -46,13 +47,13 @@ func (l *sourceLog) String() string {
 
 func (l *sourceLog) await(t *testing.T, text string) {
 	t.Helper()
-	kafkatest.Eventually(t, "the log says "+text, func() bool { return strings.Contains(l.String(), text) })
+	poll.Until(t, "the log says "+text, func() bool { return strings.Contains(l.String(), text) })
 }
 
 // healthSays waits until Health has the text, which is "<nil>" for no error.
 func healthSays(t *testing.T, w *kafkatest.Worker, text string) {
 	t.Helper()
-	kafkatest.Eventually(t, "Health says "+text, func() bool { return strings.Contains(fmt.Sprint(w.Source.Health()), text) })
+	poll.Until(t, "Health says "+text, func() bool { return strings.Contains(fmt.Sprint(w.Source.Health()), text) })
 }
 
 func TestOpenTransactionIsNamed(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 const idlePartitions = 300
@@ -36,7 +37,7 @@ func compareIdleCost(t *testing.T, dial kafkatest.Dial, brokers []string, topic 
 	defer peer.Close()
 	w := kafkatest.Start(t, kafka.Config{Brokers: brokers, Group: "ours", Topics: []string{topic}, Dial: ours.dial, Logger: slog.New(slog.DiscardHandler)})
 	defer w.Stop()
-	kafkatest.Eventually(t, "all partitions are being fetched", func() bool {
+	poll.Until(t, "all partitions are being fetched", func() bool {
 		ps := w.Source.Partitions()
 		_, generation := peer.GroupMetadata()
 		return generation > 0 && len(ps) == idlePartitions && !slices.ContainsFunc(ps, func(p kafka.PartitionHealth) bool { return p.HighWatermark < 0 })

@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/turns"
 	"github.com/ackafter/ackafter/outbox"
 )
@@ -29,7 +30,7 @@ func BenchmarkCompareOfflinePartition(b *testing.B) {
 // drainOthers returns the rate of the events whose partition is always healthy.
 func drainOthers(b *testing.B, offline bool) float64 {
 	const total, others = 30_000, 27_000
-	db, o := pgtest.ForMessages(b, pgtest.URL(b)), newBrokerOutage(b)
+	db, o := pgtest.New(b), newBrokerOutage(b)
 	other := kafkatest.New(b, o.Brokers, 1)
 	require.NoError(b, o.cluster.MoveTopicPartition(other.Name, 0, o.cluster.CoordinatorFor(o.Group)))
 	events := make([]outbox.Event, total)
@@ -53,7 +54,7 @@ func drainOthers(b *testing.B, offline bool) float64 {
 	began, done := time.Now(), make(chan error)
 	go func() { done <- dispatcher.Run(ctx) }()
 	defer func() { stop(); require.NoError(b, <-done) }()
-	kafkatest.Eventually(b, "the other events are published", func() bool { return o.cluster.PartitionInfo(other.Name, 0).HighWatermark >= others })
+	poll.Until(b, "the other events are published", func() bool { return o.cluster.PartitionInfo(other.Name, 0).HighWatermark >= others })
 	elapsed := time.Since(began)
 	require.Zero(b, db.Int(b, "select count(*) from %s.failed_messages"))
 	return others / elapsed.Seconds()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestNewLeaderEndsBackoff(t *testing.T) {
@@ -63,7 +64,7 @@ func TestIdlePartitionLeavesFormerLeader(t *testing.T) {
 		})
 		topic.Send(0, "a")
 		w := kafkatest.Start(t, topic.Defaults())
-		kafkatest.Eventually(t, "the partition is idle", func() bool { return polls.Load() > 2 })
+		poll.Until(t, "the partition is idle", func() bool { return polls.Load() > 2 })
 		require.NoError(t, c.MoveTopicPartition(topic.Name, 0, 1))
 		w.Want("a")
 	})
@@ -85,7 +86,7 @@ func TestWatchAsksEveryBroker(t *testing.T) {
 		}
 		return nil, nil, false
 	})
-	kafkatest.Eventually(t, "both brokers are asked", func() bool { return asked[0].Load() && asked[1].Load() })
+	poll.Until(t, "both brokers are asked", func() bool { return asked[0].Load() && asked[1].Load() })
 }
 
 func TestLagGrowsWhileBufferIsFull(t *testing.T) {
@@ -96,7 +97,7 @@ func TestLagGrowsWhileBufferIsFull(t *testing.T) {
 	w := kafkatest.Start(t, config)
 	for sent := range int64(8) {
 		topic.Send(0, "a")
-		kafkatest.Eventually(t, "the lag includes the new message", func() bool {
+		poll.Until(t, "the lag includes the new message", func() bool {
 			ps := w.Source.Partitions()
 			return len(ps) == 1 && ps[0].Lag == sent+1 && ps[0].HighWatermark == sent+1
 		})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // The defaults of kafka.Config.
@@ -81,10 +82,10 @@ func TestLeaveGroupDialHangs(t *testing.T) {
 		}
 		w := kafkatest.Start(t, config)
 		w.Want("a")
-		kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
+		poll.Until(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
 		hangs.Store(true)
 		network.Cut() // or LeaveGroup would use an idle connection
-		kafkatest.Eventually(t, "a dial hangs", hung.Load)
+		poll.Until(t, "a dial hangs", hung.Load)
 		began := time.Now()
 		w.Stop()
 		require.LessOrEqual(t, time.Since(began), closeTimeout)
@@ -139,7 +140,7 @@ func TestStartCommitsUnanswered(t *testing.T) {
 			return nil, nil, false
 		})
 		w := kafkatest.Start(t, topic.Defaults())
-		kafkatest.Eventually(t, "a commit is under way", func() bool { return asked.Load() > 0 })
+		poll.Until(t, "a commit is under way", func() bool { return asked.Load() > 0 })
 		began := time.Now()
 		w.Stop()
 		require.LessOrEqual(t, time.Since(began), 3*requestTimeout)

@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // The replica never gets the message, and reports no error. The leader names it only once.
@@ -59,7 +60,7 @@ func TestSourceLeavesAReplicaThatIsCutOff(t *testing.T) {
 					return nil, nil, false
 				})
 				w := start(t, topic)
-				kafkatest.Eventually(t, "the replica is asked", replicaAsked.Load)
+				poll.Until(t, "the replica is asked", replicaAsked.Load)
 				topic.Send(0, "only on the leader")
 				w.Want("only on the leader")
 			})

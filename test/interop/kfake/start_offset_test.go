@@ -7,6 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Messages written while the commit of the start offset fails are not skipped.
@@ -20,10 +21,10 @@ func TestStartLastUncommitted(t *testing.T) {
 	config := topic.Config()
 	config.Start = kafka.StartLast
 	w := kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "the beginning cannot be committed", func() bool { return fence.refused.Load() > 0 })
+	poll.Until(t, "the beginning cannot be committed", func() bool { return fence.refused.Load() > 0 })
 	topic.Send(0, "meanwhile")
 	before := fence.refused.Load()
-	kafkatest.Eventually(t, "nor later", func() bool { return fence.refused.Load() > before+2 })
+	poll.Until(t, "nor later", func() bool { return fence.refused.Load() > before+2 })
 	fence.up.Store(false)
 	w.Want("meanwhile")
 }
@@ -41,12 +42,12 @@ func TestOutOfRangeLastUncommitted(t *testing.T) {
 	config := topic.Config()
 	config.OutOfRange = kafka.OutOfRangeLast
 	w := kafkatest.Start(t, config)
-	kafkatest.Eventually(t, "the beginning cannot be committed", func() bool { return fence.refused.Load() > 0 })
+	poll.Until(t, "the beginning cannot be committed", func() bool { return fence.refused.Load() > 0 })
 	topic.Send(0, "meanwhile")
 	topic.Grow(2) // which makes the group rebalance
-	kafkatest.Eventually(t, "the next generation", func() bool { return len(w.Source.Partitions()) == 2 })
+	poll.Until(t, "the next generation", func() bool { return len(w.Source.Partitions()) == 2 })
 	before := fence.refused.Load()
-	kafkatest.Eventually(t, "nor in that one", func() bool { return fence.refused.Load() > before+4 })
+	poll.Until(t, "nor in that one", func() bool { return fence.refused.Load() > before+4 })
 	fence.up.Store(false)
 	topic.Send(0, "after")
 	w.Want("meanwhile", "after")
@@ -65,7 +66,7 @@ func TestStartLastInATransaction(t *testing.T) {
 			config := topic.Config()
 			config.Start, config.ReadUncommitted = kafka.StartLast, uncommitted
 			w := kafkatest.Start(t, config)
-			kafkatest.Eventually(t, "the beginning is committed", func() bool { return topic.Committed(0) > 0 })
+			poll.Until(t, "the beginning is committed", func() bool { return topic.Committed(0) > 0 })
 			p.finish(kgo.TryCommit)
 			topic.Send(0, "after")
 			w.Want(want)

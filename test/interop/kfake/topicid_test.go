@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Before Kafka 2.8 there are no topic IDs. Only PositionID fails, with an explanation.
@@ -32,7 +33,7 @@ func TestWithoutTopicIDs(t *testing.T) {
 	}
 	d.Ack()
 	w.Want("b")
-	kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == 2 })
+	poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == 2 })
 	if _, metadata := topic.CommittedAs(0); strings.Contains(metadata, "topic-id") {
 		t.Errorf("the metadata is %q", metadata)
 	}
@@ -66,7 +67,7 @@ func TestTopicRecreatedBetweenFetches(t *testing.T) {
 			d := w.Next()
 			d.Ack()
 			away.Store(true)
-			kafkatest.Eventually(t, "it cannot fetch", func() bool { return w.Source.Health() != nil })
+			poll.Until(t, "it cannot fetch", func() bool { return w.Source.Health() != nil })
 			topic.Remake(1)
 			topic.Send(0, "a", "b", "c")
 			away.Store(false)

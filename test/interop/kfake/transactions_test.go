@@ -12,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // onBoth runs a test on the fake Kafka and on the real one.
@@ -107,13 +108,13 @@ func TestReadCommitted(t *testing.T) {
 		w := kafkatest.Start(t, topic.Config())
 		w.Want(committed...)
 		// Offsets 0 to 9: seven of data and three markers; the open one is 11.
-		kafkatest.Eventually(t, "it stands before the open transaction, without a lag", func() bool {
+		poll.Until(t, "it stands before the open transaction, without a lag", func() bool {
 			p := w.Source.Partitions()
 			return len(p) == 1 && p[0].Committed == p[0].Settled && p[0].Lag == 0 && p[0].HighWatermark > p[0].Settled
 		})
 		open.finish(kgo.TryAbort)
 		w.Want("plain 3")
-		kafkatest.Eventually(t, "the last marker is passed", func() bool {
+		poll.Until(t, "the last marker is passed", func() bool {
 			p := w.Source.Partitions()
 			return len(p) == 1 && p[0].Lag == 0 && p[0].Committed == p[0].HighWatermark
 		})
@@ -196,7 +197,7 @@ func TestStoppedBeforeTheEndOfATransaction(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		kafkatest.Eventually(t, "all is fetched", fetched.Load)
+		poll.Until(t, "all is fetched", fetched.Load)
 		stop()
 		return s.Ack(context.WithoutCancel(ctx), ms...)
 	})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // truncate makes the brokers report a diverging log to fetches that include a leader epoch.
@@ -48,7 +49,7 @@ func TestTruncatedBeyondTheCommit(t *testing.T) {
 	w := kafkatest.Start(t, topic.Config())
 	w.Want("a")
 	held := w.Take(2)
-	kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
+	poll.Until(t, "it is committed", func() bool { return topic.Committed(0) == 1 })
 	from.Store(2)
 	<-held[0].Ended
 	if again := w.Next(); string(again.Body) != "b" || !again.Redelivered {
@@ -67,7 +68,7 @@ func TestTruncatedBelowTheCommit(t *testing.T) {
 		config.OutOfRange = policy
 		w := kafkatest.Start(t, config)
 		w.Want("a", "b", "c")
-		kafkatest.Eventually(t, "it is committed", func() bool { return topic.Committed(0) == 3 })
+		poll.Until(t, "it is committed", func() bool { return topic.Committed(0) == 3 })
 		truncate(c).Store(1)
 		if policy == kafka.OutOfRangeFail {
 			err := w.Failed()
@@ -77,7 +78,7 @@ func TestTruncatedBelowTheCommit(t *testing.T) {
 			continue
 		}
 		if policy == kafka.OutOfRangeLast {
-			kafkatest.Eventually(t, "the end is committed anew", func() bool {
+			poll.Until(t, "the end is committed anew", func() bool {
 				_, epoch, _ := topic.CommittedIn(0)
 				return epoch < 0
 			})
@@ -125,7 +126,7 @@ func TestStaleLeaderDoesNotResetOffset(t *testing.T) {
 			res.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: asked.Topic, Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}
 			return res, nil, true
 		})
-		kafkatest.Eventually(t, "the new leader answers", func() bool { return deposed.Load() > answers })
+		poll.Until(t, "the new leader answers", func() bool { return deposed.Load() > answers })
 		topic.Send(0, "d")
 		w.Want("d")
 	})
@@ -150,7 +151,7 @@ func TestTruncatedWithAFullWindow(t *testing.T) {
 	w := kafkatest.Start(t, config)
 	w.Want("a", "b", "c")
 	truncate(c).Store(1)
-	kafkatest.Eventually(t, "reading begins anew", func() bool {
+	poll.Until(t, "reading begins anew", func() bool {
 		p := w.Source.Partitions()
 		return len(p) == 1 && p[0].Settled == 1
 	})
@@ -194,6 +195,6 @@ func TestTruncatedDuringACommit(t *testing.T) {
 		if again := w.Next(); string(again.Body) != "b" {
 			t.Errorf("%q comes, want b", again.Body)
 		}
-		kafkatest.Eventually(t, "the offset of b is committed", func() bool { return topic.Committed(0) == 1 })
+		poll.Until(t, "the offset of b is committed", func() bool { return topic.Committed(0) == 1 })
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // Redelivered stays accurate in a log with gaps, because MaxUncommitted counts messages.
@@ -57,7 +58,7 @@ func TestWindowCountsFromTheCommit(t *testing.T) {
 	config.MaxUncommitted, config.CommitInterval = 4, time.Hour
 	w := kafkatest.Start(t, config)
 	w.Want(bodies[:4]...)
-	kafkatest.Eventually(t, "commits are refused", func() bool { return fence.refused.Load() > 0 })
+	poll.Until(t, "commits are refused", func() bool { return fence.refused.Load() > 0 })
 	if p := w.Source.Partitions(); len(p) != 1 || p[0].Position != 4 || p[0].Settled != 4 || p[0].Committed != 0 {
 		t.Errorf("the partition is %+v, want it to wait at 4", p)
 	}
@@ -65,7 +66,7 @@ func TestWindowCountsFromTheCommit(t *testing.T) {
 	fence.up.Store(false)
 	w = kafkatest.Start(t, config)
 	w.Want(bodies...)
-	kafkatest.Eventually(t, "nearly all is committed without the interval", func() bool { return topic.Committed(0) >= 16 })
+	poll.Until(t, "nearly all is committed without the interval", func() bool { return topic.Committed(0) >= 16 })
 }
 
 // A commit that the window waits for fails, and is tried again before the
@@ -115,8 +116,8 @@ func TestFailingCommitsBackOff(t *testing.T) {
 		}
 		// A commit that is under way may lack the last message, which would then wait for CommitInterval.
 		before := fence.refused.Load()
-		kafkatest.Eventually(t, "another try", func() bool { return fence.refused.Load() > before })
+		poll.Until(t, "another try", func() bool { return fence.refused.Load() > before })
 		fence.up.Store(false)
-		kafkatest.Eventually(t, "all is committed", func() bool { return topic.Committed(0) == window })
+		poll.Until(t, "all is committed", func() bool { return topic.Committed(0) == window })
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
@@ -47,7 +48,7 @@ func BenchmarkComparePush(b *testing.B) {
 			return inbox.Queue(tx, insert, m.ID)
 		})
 		_, stop := start(b, cfg)
-		eventually(b, func() bool { return len(took) > 0 })
+		poll.Until(b, "the loop to catch up", func() bool { return len(took) > 0 })
 		stop()
 		l.await(n)
 		return <-took

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -22,6 +21,7 @@ import (
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // ledger has no unique key, so a repeated effect is visible.
@@ -57,13 +57,8 @@ func (l ledger) config(url string, source consumer.Source) consumer.Config[pgx.T
 // await waits for n orders, and requires that each was booked once.
 func (l ledger) await(n int) {
 	l.t.Helper()
-	eventually(l.t, func() bool { return l.Int(l.t, `select count(distinct id) from %s.ledger`) >= n })
+	poll.Until(l.t, "the loop to catch up", func() bool { return l.Int(l.t, `select count(distinct id) from %s.ledger`) >= n })
 	require.Equal(l.t, n, l.Int(l.t, `select count(*) from %s.ledger`))
-}
-
-func eventually(t testing.TB, ok func() bool) {
-	t.Helper()
-	require.Eventually(t, ok, time.Minute, 50*time.Millisecond)
 }
 
 func background(t testing.TB, run func(context.Context) error) (stop func()) {
@@ -109,7 +104,7 @@ func testLoop(t *testing.T, publish func(...string), loop func(context.Context, 
 		proxy.Refuse()
 		proxy.Cut()
 		publish(ids...)
-		eventually(t, func() bool {
+		poll.Until(t, "the loop to catch up", func() bool {
 			h := first.Health()
 			return h.State == consumer.Paused && len(h.Streams) > 0 && h.Streams[0].Held > 0
 		})
@@ -124,7 +119,7 @@ func testLoop(t *testing.T, publish func(...string), loop func(context.Context, 
 
 	publishDuringOutage(ids(20, 30)) // these must reach the second worker
 	second, _ := start(t, l.config(pgtest.URL(t), push.New(push.Config{Loop: loop})))
-	eventually(t, func() bool { return second.Health().OK() })
+	poll.Until(t, "the loop to catch up", func() bool { return second.Health().OK() })
 	stopFirst()
 	publish(ids(30, 32)...)
 	l.await(32)
@@ -154,11 +149,11 @@ func TestFromOnceToTheRunnerWithoutAStop(t *testing.T) {
 	cfg := l.config(pgtest.URL(t), rabbitmq.Queue(q.url, q.name))
 	cfg.RateLimit = rate.NewLimiter(1000, 10)
 	runner, _ := start(t, cfg)
-	eventually(t, func() bool { return len(runner.Health().Streams) > 0 })
+	poll.Until(t, "the loop to catch up", func() bool { return len(runner.Health().Streams) > 0 })
 	for _, id := range ids(20, 60) {
 		q.publish(id, id) // one copy for each worker
 	}
-	eventually(t, func() bool { return byOnce.Load() >= 40 })
+	poll.Until(t, "the loop to catch up", func() bool { return byOnce.Load() >= 40 })
 	stopOnce()
 	q.publish(ids(0, 80)...)
 	l.await(80)
