@@ -5,7 +5,7 @@
 //		brokertest.Run(t, func(t *testing.T) brokertest.Harness { … })
 //	}
 //
-// The suite waits for conditions instead of sleeping. Each wait times out after 30 seconds.
+// The suite waits for conditions instead of sleeping. Each wait times out after a minute.
 package brokertest
 
 import (
@@ -16,8 +16,9 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
-// timeout is how long the suite waits for anything before it fails.
-const timeout = 30 * time.Second
+// timeout is how long the suite waits for anything before it fails. One redelivery can take a
+// client's shutdown, a backoff and a whole lease.
+const timeout = time.Minute
 
 // Harness is an empty subscription for one test case, with the functions that control it.
 type Harness struct {
