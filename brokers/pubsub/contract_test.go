@@ -2,6 +2,8 @@ package pubsub
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"path"
 	"slices"
 	"strings"
@@ -148,17 +150,38 @@ func TestWorkerProcess(t *testing.T) { leasetest.Worker(t, openSource) }
 func TestOneEffectAfterFaults(t *testing.T) {
 	t.Parallel()
 	leasetest.Run(t, openSource, func(t *testing.T) leasetest.Broker {
-		address, _ := server(t)
+		address, official := server(t)
 		client := newClient(t, address)
 		dead := newTopic(t, client, &pubsubpb.Subscription{})
 		// The recommended limit. After a kill, the emulator counts attempts that reach no live worker.
 		id := newTopic(t, client, deadLetterTo(client, dead, 100))
 		return leasetest.Broker{
 			Address: address, Topic: id, DeadTopic: dead, Publisher: newPublisher(t, client), Lease: ackDeadline,
-			Redrive:      func(n int) { redrive(t, client, dead, id, n) },
+			Redrive: func(n int) { redrive(t, client, dead, id, n) },
+			AfterKill: func() {
+				if official {
+					endStreams(t, client, id)
+				}
+			},
 			RequireEmpty: func() { requireEmpty(t, client, id); requireEmpty(t, client, dead) },
 		}
 	})
+}
+
+// endStreams ends the streaming pulls of a subscription, by making it a push subscription for a moment.
+// The emulator keeps leasing messages to the streams of a killed worker, so a live worker would wait
+// for an unbounded number of leases.
+func endStreams(t *testing.T, client *gpubsub.Client, id string) {
+	rejecting := httptest.NewServer(http.NotFoundHandler())
+	defer rejecting.Close()
+	setEndpoint := func(url string) {
+		require.NoError(t, client.SubscriptionAdminClient.ModifyPushConfig(t.Context(), &pubsubpb.ModifyPushConfigRequest{
+			Subscription: fullName(client, "subscriptions", id), PushConfig: &pubsubpb.PushConfig{PushEndpoint: url},
+		}))
+	}
+	setEndpoint(rejecting.URL)
+	time.Sleep(time.Second) // each stream checks every 50 ms, and no client is left to see it end
+	setEndpoint("")
 }
 
 func redrive(t *testing.T, client *gpubsub.Client, from, to string, n int) {

@@ -18,6 +18,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -33,6 +34,8 @@ type Broker struct {
 	// Redrive moves n messages from DeadTopic to Topic, where the broker gives them new IDs.
 	DeadTopic string
 	Redrive   func(n int)
+	// AfterKill, if set, is called after a worker was killed.
+	AfterKill func()
 	// RequireEmpty fails the test if a message remains in either queue.
 	RequireEmpty func()
 }
@@ -156,7 +159,7 @@ func (s *scenario) awaitAcks(n int) {
 }
 
 func (s *scenario) await(what string, done func() bool) {
-	require.Eventually(s.t, done, 3*time.Minute, 50*time.Millisecond, "waiting for %s", what)
+	require.True(s.t, poll.Within(3*time.Minute, done), "timed out waiting for %s", what)
 }
 
 func logger(t *testing.T) *slog.Logger {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 )
 
 const (
@@ -45,10 +45,12 @@ func Worker(t *testing.T, open Opener) {
 }
 
 func (s *scenario) killWorker(point string) {
-	cmd := exec.CommandContext(s.t.Context(), os.Args[0], "-test.run=^TestWorkerProcess$", "-test.timeout=3m")
-	cmd.Env = append(os.Environ(), workerVariable+"="+strings.Join([]string{s.Address, s.Topic, s.db.Schema, point}, " "))
-	output, err := cmd.CombinedOutput()
-	require.EqualError(s.t, err, "signal: killed", "%.2000s", output)
+	cmd := subprocess.Self(s.t, workerVariable+"="+strings.Join([]string{s.Address, s.Topic, s.db.Schema, point}, " "))
+	cmd.Args = append(cmd.Args, "-test.run=^TestWorkerProcess$", "-test.timeout=3m")
+	require.EqualError(s.t, subprocess.Start(s.t, cmd).Wait(), "signal: killed")
+	if s.AfterKill != nil {
+		s.AfterKill()
+	}
 }
 
 func newRunner(t *testing.T, source consumer.Source, url, schema string, reached hook) *consumer.Runner[pgx.Tx] {
