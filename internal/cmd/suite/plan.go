@@ -26,14 +26,16 @@ const (
 )
 
 // heavy packages can occupy a small machine alone, because they generate load, compile programs or
-// run a JVM or a browser. They start in this order.
+// restart brokers or run a browser. They start in this order.
 var heavy = []string{
-	"test/e2e", "brokers/kafka", "test/docs", "test/compat", "test/soak", "test/recovery", "test/debezium",
-	"test/interop/browser", "otel", "brokers/sqs", "brokers/pubsub", "bench",
+	"test/e2e", "brokers/kafka", "test/docs", "test/compat", "test/soak", "test/recovery", "test/debezium", "test/interop/browser", "bench",
 }
 
 // slow packages start before the other light ones, so that the run does not end with one of them alone.
-var slow = []string{"inbox", "outbox", "brokers/rabbitmq", "consumer", "workers", "test/simulation", "cmd/ackafter/internal/doctor", "test/interop/kfake"}
+var slow = []string{
+	"inbox", "outbox", "otel", "test/interop/stripe", "brokers/rabbitmq", "test/simulation", "consumer", "workers",
+	"brokers/sqs", "brokers/pubsub", "consumer/consumertest", "cmd/ackafter/internal/doctor",
+}
 
 // quickJobs returns the part of the main module's packages that make test runs.
 func quickJobs(all []job) (jobs []job) {
