@@ -4,6 +4,6 @@
 // and counts statements. The configurations cover every pair of options. Each one meets every fault:
 // a failing handler, a poison message, a database outage, a pause, a rebalance and a killed worker.
 //
-// TestRecoveryCost is part of make test, and judges by counts. TestRecoveryTime applies 60 % of the
+// TestRecoveryCost is part of make test-all, and judges by counts. TestRecoveryTime applies 60 % of the
 // measured capacity and judges by the clock, so it runs only in make test-recovery, on an idle machine.
 package recovery
