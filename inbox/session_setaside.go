@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 )
@@ -161,11 +162,12 @@ func (s *session) classifyStoreError(ctx context.Context, err error) error {
 
 // storesProperties reports whether fs have properties and the table has that column. It checks on every
 // call, so that a migration needs no restart.
-func (s *session) storesProperties(ctx context.Context, fs []consumer.Failure) (stores bool, err error) {
-	if slices.ContainsFunc(fs, func(f consumer.Failure) bool { return f.Properties != "" }) {
-		err = s.conn.Pooled.QueryRow(ctx, hasPropertiesSQL, pgx.Identifier{s.in.cfg.Schema, "failed_messages"}.Sanitize()).Scan(&stores)
+func (s *session) storesProperties(ctx context.Context, fs []consumer.Failure) (bool, error) {
+	if !slices.ContainsFunc(fs, func(f consumer.Failure) bool { return f.Properties != "" }) {
+		return false, nil
 	}
-	return stores, err
+	catalog, err := pgtx.ReadCatalog(ctx, s.conn.Pooled, s.in.cfg.Schema, "failed_messages")
+	return catalog.Can("insert (properties)", "failed_messages"), err
 }
 
 // insertStatement returns the insert for f and its arguments.

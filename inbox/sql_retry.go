@@ -40,10 +40,6 @@ const (
 	$7::text, $8::text, $9::bytea, $10::bytea, $11::bytea[], $12::bytea[], $13::timestamptz, $14::text`
 )
 
-// hasPropertiesSQL reports whether the table $1 has the optional column properties.
-const hasPropertiesSQL = `select exists (select from pg_catalog.pg_attribute
-	where attrelid = pg_catalog.to_regclass($1::text) and attname = 'properties')`
-
 const isTableSQL = `select relkind in ('r', 'p') from pg_catalog.pg_class where oid = $1::text::regclass`
 
 // searchSettingsSQL is for transactions in which no handler runs; see useIndexesSQL.

@@ -59,7 +59,9 @@ type row struct {
 	loadedAt     time.Time // the same moment by the local clock
 	callDeadline time.Time // by the local clock
 	unconfirmed  bool      // the row was only read, and a synchronous standby may not have it yet
-	hasUses      bool      // the table step_uses is available
+
+	// The optional columns, and the table step_uses, that were available when the row was loaded.
+	hasFingerprint, hasOrigin, hasUsers, hasUses bool
 }
 
 func (r *row) inFlight() bool      { return r.now.Before(r.busyUntil) }

@@ -34,22 +34,25 @@ type table struct {
 	timeout, retention time.Duration
 	log                *slog.Logger
 
-	address string           // see addressOf
-	uses    *optional.Switch // the table step_uses
-	sweptAt atomic.Int64     // in Unix nanoseconds
+	address string       // see addressOf
+	sweptAt atomic.Int64 // in Unix nanoseconds
 
-	checked        atomic.Bool
-	filtered       atomic.Bool // row-level security applies to the role
-	hasOrigin      atomic.Bool // the optional column operation_id and those named origin_* exist
-	hasFingerprint atomic.Bool // the optional column input_fingerprint exists
-	hasUsers       atomic.Bool // the optional column used_by exists
+	checked  atomic.Bool
+	filtered atomic.Bool // row-level security applies to the role
+
+	fingerprints, origins, users, uses *optional.Switch
 }
 
 func newTable(pool *pgxpool.Pool, cfg Config) *table {
 	return &table{pool: pool, schema: cfg.Schema, name: pgx.Identifier{cfg.Schema, "steps"}.Sanitize(),
 		location: origin.Location(pool.Config().ConnConfig.Database, cfg.Schema),
 		timeout:  cfg.DatabaseTimeout, retention: cfg.Retention, log: cfg.Logger,
-		address: addressOf(pool), uses: optional.NewSwitch(cfg.Schema, "recording which steps have committed", pgtx.StepUsesGrants)}
+		address:      addressOf(pool),
+		fingerprints: optional.NewSwitch(cfg.Schema, "ignoring the order of JSON members in a step's input", pgtx.Grants{"steps": "select (input_fingerprint)"}),
+		origins:      optional.NewSwitch(cfg.Schema, "recording the origin of a step", pgtx.Grants{"steps": "select (operation_id)"}),
+		users:        optional.NewSwitch(cfg.Schema, "recording every user of a step", pgtx.Grants{"steps": "select (used_by)"}),
+		uses:         optional.NewSwitch(cfg.Schema, "recording which steps have committed", pgtx.StepUsesGrants),
+	}
 }
 
 func (t *table) sql() steprow.SQL { return steprow.SQL{Schema: pgx.Identifier{t.schema}.Sanitize()} }
@@ -63,9 +66,6 @@ func (t *table) check(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	t.hasFingerprint.Store(catalog.HasColumn("steps", "input_fingerprint"))
-	t.hasUsers.Store(catalog.HasColumn("steps", "used_by"))
-	t.hasOrigin.Store(catalog.HasColumn("steps", "operation_id"))
 	t.filtered.Store(catalog.Filtered("steps"))
 	if catalog.Filtered("steps") {
 		t.log.WarnContext(ctx, "row-level security applies to steps: Do and Undo fail unless a policy lets this role select, insert and update the step")
@@ -73,8 +73,18 @@ func (t *table) check(ctx context.Context) (err error) {
 	if err := catalog.Check(pgtx.StepsGrants); err != nil {
 		return err
 	}
-	_, err = t.uses.On(ctx, t.pool, t.log) // logs its warning at startup
-	return err
+	return t.readSwitches(ctx, new(row)) // logs their warnings at startup
+}
+
+// readSwitches records in r which optional behaviors are on, so that it is saved as it was loaded.
+func (t *table) readSwitches(ctx context.Context, r *row) (err error) {
+	for behavior, on := range map[*optional.Switch]*bool{t.fingerprints: &r.hasFingerprint, t.origins: &r.hasOrigin, t.users: &r.hasUsers, t.uses: &r.hasUses} {
+		*on, err = behavior.On(ctx, t.pool, t.log)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // update loads a row and passes it to f, which may save it. After a version conflict it starts over.
@@ -107,8 +117,7 @@ func (t *table) load(ctx context.Context, id rowID) (r row, err error) {
 			return r, databaseError(ctx, err)
 		}
 	}
-	r.hasUses, err = t.uses.On(timeoutCtx, t.pool, t.log)
-	if err != nil {
+	if err := t.readSwitches(timeoutCtx, &r); err != nil {
 		return r, databaseError(ctx, err)
 	}
 	awaited := "''"
@@ -116,15 +125,15 @@ func (t *table) load(ctx context.Context, id rowID) (r row, err error) {
 		awaited = "coalesce(" + t.sql().Awaited() + ", '')"
 	}
 	fingerprint := "null::bytea"
-	if t.hasFingerprint.Load() {
+	if r.hasFingerprint {
 		fingerprint = "input_fingerprint"
 	}
 	originColumns := "'', '', '', null::timestamptz"
-	if t.hasOrigin.Load() {
+	if r.hasOrigin {
 		originColumns = "coalesce(origin_name, ''), coalesce(origin_id, ''), coalesce(origin_tenant, ''), origin_expires_at"
 	}
 	users := "null::jsonb"
-	if t.hasUsers.Load() {
+	if r.hasUsers {
 		users = "used_by"
 	}
 	err = t.queryRow(ctx, id, `select now(), coalesce(state::text, 'unsent'), coalesce(call_key, $4::text), coalesce(error, ''),
@@ -162,18 +171,18 @@ func (t *table) save(ctx context.Context, r *row, next state) error {
 	$10::timestamptz, $11::timestamptz, $12::timestamptz, $13::timestamptz`
 	args := []any{string(r.state), r.key, r.lastError, r.inputHash, r.result, r.revision,
 		zeronull.Timestamptz(r.startedAt), zeronull.Timestamptz(r.busyUntil), finishedAt, expiresAt}
-	if t.hasFingerprint.Load() {
+	if r.hasFingerprint {
 		columns = columns + ", input_fingerprint"
 		values = values + ", $14::bytea"
 		args = append(args, r.inputFingerprint)
 	}
-	if o := origin.FromContext(ctx); next == started && o.ID != "" && t.hasOrigin.Load() {
+	if o := origin.FromContext(ctx); next == started && o.ID != "" && r.hasOrigin {
 		n := 3 + len(args) // queryRow prepends the primary key
 		columns += ", operation_id, origin_name, origin_id, origin_tenant, origin_expires_at"
 		values += fmt.Sprintf(", $%d::text::uuid, $%d::text, $%d::text, nullif($%d::text, ''), $%d::timestamptz", n+1, n+2, n+3, n+4, n+5)
 		args = append(args, o.Operation, o.Name, o.ID, o.Tenant, zeronull.Timestamptz(userOf(o, t.location).Expires))
 	}
-	if r.users != nil && t.hasUsers.Load() {
+	if r.users != nil && r.hasUsers {
 		args = append(args, encodeUsers(r.users))
 		columns += ", used_by"
 		values += fmt.Sprintf(", $%d::text::jsonb", 3+len(args))
@@ -199,7 +208,7 @@ func (t *table) saveUsers(ctx context.Context, r *row, added steprow.User) error
 	where := ` where scope = $1::text and scope_id = $2::text and step = $3::text and revision = $4::bigint
 returning revision, ` + pgtx.DurableSQL
 	switch {
-	case t.hasUsers.Load():
+	case r.hasUsers:
 		r.unconfirmed = false
 		return t.queryRow(ctx, r.id, `update `+t.name+` set revision = revision + 1, used_by = $5::text::jsonb,
 	expires_at = case when expires_at < $6::timestamptz then $6::timestamptz else expires_at end`+where,
@@ -248,9 +257,8 @@ func (t *table) withConn(ctx context.Context, run func(context.Context, *pgxpool
 	if errors.Is(err, pgx.ErrNoRows) || pgerr.Is(err, pgerr.SerializationFailure) {
 		return errVersionConflict
 	}
-	t.uses.Observe(err)
-	if pgerr.Is(err, pgerr.UndefinedColumn) { // the optional migration was rolled back
-		t.checked.Store(false)
+	for _, behavior := range [...]*optional.Switch{t.fingerprints, t.origins, t.users, t.uses} {
+		behavior.Observe(err)
 	}
 	return databaseError(ctx, pgtx.WithRemedy(err, t.schema, pgtx.StepsGrants))
 }
