@@ -20,9 +20,3 @@ func (p *retryPoller[Tx]) logBlocked(ctx context.Context, k recovery.BlockedKey)
 		slog.String("ackafter.remedy", "remove the cause, or discard the message instead of retrying it"),
 		slog.String("ackafter.command", "ackafter failures retry "+operands))
 }
-
-// awaitsDependency names a message whose handler reports an outage while other messages succeed.
-func (l messageLog) awaitsDependency(ctx context.Context, m *Message, waiting int, err error) {
-	l.LogAttrs(ctx, slog.LevelWarn, "message waits for an unavailable dependency, and so does its key; other messages continue",
-		append(messageAttrs(m), slog.Int(attrWaiting, waiting), slog.Any(attrError, err))...)
-}

@@ -101,12 +101,14 @@ func (inv *invocation) blame(err error) error {
 	return err
 }
 
+// overrides reports whether the handler has marked its own ErrOutage or ErrContention as Permanent.
+func (inv *invocation) overrides(target error) bool {
+	return IsPermanent(inv.handlerErr) && errors.Is(inv.handlerErr, target)
+}
+
 // result classifies the error of the transaction.
 func (inv *invocation) result(ctx context.Context, err error) result {
-	// A handler can override its own ErrOutage or ErrContention by marking it Permanent.
-	is := func(target error) bool {
-		return errors.Is(err, target) && !(IsPermanent(inv.handlerErr) && errors.Is(inv.handlerErr, target))
-	}
+	is := func(target error) bool { return errors.Is(err, target) && !inv.overrides(target) }
 	switch {
 	case ctx.Err() != nil:
 		return result{kind: resultCanceled, err: err}

@@ -44,7 +44,7 @@ func newRetryGroup(workers, maxTransactions, maxBatch int) *retryGroup {
 // enabled returns how many pollers may work: as many as the streams have workers, so that retries keep up
 // with them. Unless a backlog is draining, they leave one transaction to new messages.
 func (g *retryGroup) enabled() int {
-	n := min(g.size, g.workers*max(1, g.streams.count()))
+	n := min(g.size, g.workers*max(1, len(g.streams.list())))
 	if g.maxTransactions > 1 && !g.draining.Load() {
 		return min(n, g.maxTransactions-1)
 	}

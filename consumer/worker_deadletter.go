@@ -50,7 +50,7 @@ func (w *worker[Tx]) isUntriedDeadLetter(t *task) bool {
 
 // takeUntriedDeadLetter returns such a task from the queue, or nil.
 func (w *worker[Tx]) takeUntriedDeadLetter() (found *task) {
-	w.stream.queue.Take(nil, func() bool { return found != nil }, func(t *task) bool {
+	w.stream.queue.Take(func() bool { return false }, func() bool { return found != nil }, func(t *task) bool {
 		if w.isUntriedDeadLetter(t) {
 			found = t
 		}

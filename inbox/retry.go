@@ -97,7 +97,10 @@ func (s *retrySession) retry(ctx context.Context, apply applyFunc, failed failed
 	if err != nil {
 		return &fs[0], s.fail(ctx, b, fs, err, failed)
 	}
-	s.plan.recordSuccess(b)
+	s.plan.successes.Add(1)
+	if b.chains[0].hasMore() { // that is a backlog, and each further lease would cost as much as five of its messages
+		s.plan.successes.Store(backlogThreshold)
+	}
 	b.chains = slices.DeleteFunc(b.chains, (*chain).hasMore) // the session keeps those keys
 	if next != nil {
 		s.accept(ctx, next)

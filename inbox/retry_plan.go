@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -60,6 +61,8 @@ func (r *searchResult) addRow(values [][]byte) {
 // retryPlan lists a part of a subscriber's due messages, so that one search serves many transactions. Other
 // processes may have listed the same messages. It is safe for concurrent use.
 type retryPlan struct {
+	successes atomic.Int64 // retries since a search last found nothing
+
 	searching sync.Mutex
 	floor     []byte // a timestamptz for dueSince, or nil; guarded by searching
 
@@ -70,7 +73,6 @@ type retryPlan struct {
 	expires    time.Time
 	overloaded bool // the previous plan expired before it was finished
 	turn       int
-	successes  int             // retries since a search last found nothing
 	reserved   map[string]bool // the keys that this process is retrying
 	stillDue   map[string]bool // IDs whose last attempt left them due
 	rolledBack []string        // see trust
@@ -107,7 +109,7 @@ func (p *retryPlan) replace(chains []*chain, took time.Duration) {
 		}
 	}
 	if p.rows == 0 {
-		p.successes = 0
+		p.successes.Store(0)
 	}
 }
 
@@ -189,16 +191,6 @@ func (p *retryPlan) skipAhead() {
 	}
 }
 
-// recordSuccess counts a committed batch. Messages that follow it in its key are a backlog at once.
-func (p *retryPlan) recordSuccess(b *retryBatch) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.successes++
-	if b.chains[0].hasMore() {
-		p.successes += backlogThreshold
-	}
-}
-
 // recordStillDue keeps a message that fails without a delay from passing for one that has just become due.
 func (p *retryPlan) recordStillDue(id string) {
 	p.mu.Lock()
@@ -207,12 +199,6 @@ func (p *retryPlan) recordStillDue(id string) {
 		p.stillDue = map[string]bool{}
 	}
 	p.stillDue[id] = true
-}
-
-func (p *retryPlan) backlogLikely() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.successes >= backlogThreshold
 }
 
 func (p *retryPlan) size() int {

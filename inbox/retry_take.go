@@ -19,13 +19,7 @@ import (
 func (s *retrySession) start(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, s.in.transferTimeout(maxBatchBytes))
 	defer cancel()
-	if err := s.connect(limited); err != nil {
-		return err
-	}
-	if err := s.runMaintenance(limited); err != nil {
-		return s.classifyStoreError(ctx, err)
-	}
-	if err := s.requireVisibleFailures(limited); err != nil {
+	if err := s.prepare(limited); err != nil {
 		return err
 	}
 	var rejected error
@@ -55,6 +49,16 @@ func (s *retrySession) start(ctx context.Context) error {
 		return s.classifyStoreError(ctx, rejected)
 	}
 	return nil
+}
+
+func (s *retrySession) prepare(ctx context.Context) error {
+	if err := s.connect(ctx); err != nil {
+		return err
+	}
+	if err := s.runMaintenance(ctx); err != nil {
+		return s.classifyStoreError(ctx, err)
+	}
+	return s.requireVisibleFailures(ctx)
 }
 
 // waitsForReplay reports whether retries are due, but must not run ahead of the replay after a restore.
@@ -135,7 +139,7 @@ func pausedTopics(ctx context.Context) []string {
 
 // mayBatch reports whether the session may take messages without a lease.
 func (s *retrySession) mayBatch() bool {
-	return s.request.Limit > 0 && s.request.Next == nil && s.state.hasSystemColumns.Load() && s.plan.backlogLikely()
+	return s.request.Limit > 0 && s.request.Next == nil && s.state.hasSystemColumns.Load() && s.plan.successes.Load() >= backlogThreshold
 }
 
 // nextBatch selects messages from the session's own chains and then from the plan. It returns nil if there are none.
@@ -198,11 +202,7 @@ func (s *retrySession) addTake(p *pipeline.Pipeline, b *retryBatch) {
 func (s *retrySession) accept(ctx context.Context, b *retryBatch) {
 	if b.err != nil { // leases find the row at fault, and report the error
 		s.rollback(ctx)
-		for _, c := range b.chains {
-			for i := range c.taken {
-				c.rows[i].needsLease = true
-			}
-		}
+		s.plan.successes.Store(0)
 		s.plan.putBack(b.chains...)
 		return
 	}

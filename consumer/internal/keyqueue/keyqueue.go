@@ -158,7 +158,7 @@ func (q *Queue[T]) acquireKey(n *Node[T], key []byte) bool {
 }
 
 // Take offers ready items to accept, oldest first, until full returns true or none is left.
-// Declined items stay queued. If chain is not nil and returns true, accepting an item also offers
+// Declined items stay queued. If chain returns true, accepting an item also offers
 // the next one with its key. The functions run under the queue's lock.
 func (q *Queue[T]) Take(chain, full func() bool, accept func(T) bool) {
 	q.mu.Lock()
@@ -186,7 +186,7 @@ func (q *Queue[T]) Take(chain, full func() bool, accept func(T) bool) {
 		if from == &successors {
 			n.key.unblock()
 		}
-		if len(n.blocked()) > 0 && chain != nil && chain() {
+		if len(n.blocked()) > 0 && chain() {
 			heap.Push(&successors, n.blocked()[0])
 		}
 	}

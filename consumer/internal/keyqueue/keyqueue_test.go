@@ -22,7 +22,7 @@ func keyed(key, id string) *item { return &item{key: key, id: id} }
 
 // takeOne returns nil if no item is ready.
 func takeOne(q *Queue[*item]) (t *item) {
-	q.Take(nil, func() bool { return t != nil }, func(first *item) bool {
+	q.Take(func() bool { return false }, func() bool { return t != nil }, func(first *item) bool {
 		t = first
 		return true
 	})
