@@ -2,6 +2,8 @@ package consumer
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/ackafter/ackafter/internal/operation/origin"
@@ -21,16 +23,17 @@ type messageContext struct {
 type handlerScope struct {
 	subscriber string
 	source     *sourceView
+	ids        identifier
 	// warnUntyped logs once that a Mux has skipped a message without a type.
 	warnUntyped func()
 }
 
-func newHandlerScope(subscriber string, source *sourceView, log messageLog) *handlerScope {
+func newHandlerScope(subscriber string, source *sourceView, ids identifier, log messageLog) *handlerScope {
 	warnUntyped := sync.OnceFunc(func() {
 		log.Warn("a Mux with SkipUnknown has skipped a message that has no type, which is now recorded as processed: " +
 			"have the producer set a type, or set Mux.Type or a handler for the empty type")
 	})
-	return &handlerScope{subscriber: subscriber, source: source, warnUntyped: warnUntyped}
+	return &handlerScope{subscriber: subscriber, source: source, ids: ids, warnUntyped: warnUntyped}
 }
 
 type scopeKey struct{}
@@ -96,4 +99,15 @@ func (c *messageContext) Propagates() bool {
 	}
 	header, _ := c.m.Headers.Lookup(origin.Header)
 	return len(header) > 0
+}
+
+// ReadsID reports whether Config.MessageID takes the ID of m from the header name, so that an event must
+// not inherit that header. A header that only scopes the ID does not count.
+func (c *messageContext) ReadsID(m *Message, name string) bool {
+	const marker = "00000000-0000-8000-8000-00000000ac4a" // a UUID, in case the function parses it
+	probe := *m
+	probe.ID = "" // it holds the earlier result, which BrokerID would return
+	probe.Headers = append(slices.Clip(m.Headers), Header{name, []byte(marker)})
+	id, err := c.ids.previewID(&probe)
+	return err == nil && strings.HasSuffix(id, marker)
 }

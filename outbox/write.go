@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
@@ -62,7 +63,7 @@ func (w Writer) Write(ctx context.Context, tx pgx.Tx, events ...Event) error {
 	if validate.IsNil(tx) {
 		return errNilTransaction
 	}
-	in, err := w.insert(withContextHeaders(ctx, events))
+	in, err := w.insert(ctx, events)
 	if err != nil || len(events) == 0 {
 		return err
 	}
@@ -75,7 +76,7 @@ func (w Writer) WriteSQL(ctx context.Context, tx SQLTx, events ...Event) error {
 	if err := checkSQLTx(tx); err != nil {
 		return err
 	}
-	in, err := w.insert(withContextHeaders(ctx, events))
+	in, err := w.insert(ctx, events)
 	if err != nil || len(events) == 0 {
 		return err
 	}
@@ -103,7 +104,7 @@ func (w Writer) checkSchema() error {
 	return nil
 }
 
-func (w Writer) insert(events []Event) (*outboxrow.Insert, error) {
+func (w Writer) insert(ctx context.Context, events []Event) (*outboxrow.Insert, error) {
 	if err := w.checkSchema(); err != nil {
 		return nil, err
 	}
@@ -111,6 +112,8 @@ func (w Writer) insert(events []Event) (*outboxrow.Insert, error) {
 		return nil, fmt.Errorf("outbox: Writer.MaxBytes is %d: it must not be negative", w.MaxBytes)
 	}
 	in := &outboxrow.Insert{Schema: w.Schema, Rows: make([]outboxrow.Row, len(events))}
+	in.IDs, _ = ctx.Value(origin.Key{}).(outboxrow.IDReader)
+	events = withContextHeaders(ctx, events)
 	for i := range events {
 		e := &events[i]
 		if err := e.validate(cmp.Or(w.MaxBytes, 16<<20)); err != nil {

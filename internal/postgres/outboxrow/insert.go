@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -18,6 +19,14 @@ type Insert struct {
 	Schema string  `json:"-"` // empty means the inbox's schema in a handler, otherwise the default
 	Rows   []Row   `json:"rows"`
 	Locks  []int64 `json:"locks,omitempty"` // advisory locks to take before any sequence value is allocated
+
+	IDs IDReader `json:"-"` // nil outside handlers
+}
+
+// IDReader is implemented by the origin in a handler's context.
+type IDReader interface {
+	// ReadsID reports whether consumer.Config.MessageID takes the ID of m from the header name.
+	ReadsID(m *consumer.Message, name string) bool
 }
 
 const (

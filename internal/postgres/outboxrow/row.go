@@ -16,7 +16,7 @@ import (
 // Shards is the number of shards per destination. It determines stored values and must not change.
 const Shards = 16
 
-// Row is a validated event. It shares no memory with the caller's event.
+// Row is a validated event. Only Headers shares memory with the caller's event.
 type Row struct {
 	Shard       int16  `json:"shard"`
 	Destination string `json:"destination"`
@@ -30,6 +30,8 @@ type Row struct {
 	// These are array literals, because PostgreSQL has no jagged arrays.
 	HeaderKeys   string `json:"header_keys"`
 	HeaderValues string `json:"header_values"`
+	// Headers is what those encode. It is valid until outbox.Write returns.
+	Headers consumer.Headers `json:"-"`
 }
 
 func (r Row) isScheduled() bool { return r.NotBefore != "" }
@@ -77,6 +79,8 @@ func (r *Row) SetHeaders(headers consumer.Headers) {
 	if len(headers) == 0 {
 		return
 	}
+	r.Headers = headers
+	r.Trace = ""
 	keys := make([]string, len(headers))
 	values := make([]string, len(headers))
 	for i, h := range headers {

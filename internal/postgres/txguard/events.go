@@ -23,6 +23,8 @@ type eventBuffer struct {
 	eager bool
 
 	written map[string]int // number of event IDs derived from each message ID
+
+	identities identities // of messages; nil until an event has headers
 }
 
 // eventsIn returns the events if args come from outbox.Write, and nil otherwise.
@@ -32,6 +34,20 @@ func eventsIn(args []any) *outboxrow.Insert {
 	}
 	in, _ := args[0].(*outboxrow.Insert)
 	return in
+}
+
+// identify gives an event of m an identity of its own.
+func (e *eventBuffer) identify(row *outboxrow.Row, m *consumer.Message, reader outboxrow.IDReader) {
+	if row.ID == "" {
+		row.ID = e.nextID(m)
+	}
+	if len(row.Headers) == 0 {
+		return
+	}
+	if e.identities == nil {
+		e.identities = identitiesOf(e.messages)
+	}
+	e.identities.replaceIn(row, reader)
 }
 
 // nextID returns the ID for m's next event. m is nil outside a batch and for a BatchHandler.

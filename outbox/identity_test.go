@@ -1,0 +1,75 @@
+package outbox_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/brokers/memory"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/outbox"
+)
+
+func header(name, value string) consumer.Header {
+	return consumer.Header{Key: name, Value: []byte(value)}
+}
+
+// eventsOf runs a consumer with cfg on a message with headers, and returns the published events.
+func (s *fixture) eventsOf(cfg consumer.Config[pgx.Tx], headers ...consumer.Header) []*consumer.Message {
+	in, err := inbox.NewWithConfig(s.Pool, inbox.Config{Schema: s.Schema})
+	require.NoError(s.t, err)
+	broker := memory.New()
+	broker.Publish(&consumer.Message{Headers: headers})
+	cfg.Subscriber, cfg.Source, cfg.Inbox = "invoices", broker, in
+	runner, err := consumer.New(cfg)
+	require.NoError(s.t, err)
+	s.run(runner)
+	require.NoError(s.t, broker.Drained(s.t.Context()))
+	s.dispatch(outbox.Config{})
+	s.awaitRows(0, "outbox")
+	return s.published()
+}
+
+func TestEventDoesNotInheritTheIdentityOfItsMessage(t *testing.T) {
+	forward := func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+		return outbox.Write(ctx, tx, outbox.Event{Topic: "t", Headers: m.Headers}, outbox.Event{ID: "chosen", Topic: "t", Headers: m.Headers})
+	}
+	for name, messageID := range map[string]consumer.IDFunc{
+		"message-id":      consumer.HeaderID("message-id"),
+		"id":              consumer.HeaderID("id"),
+		"ce_id":           consumer.CloudEventID,
+		"ce-id":           consumer.CloudEventID,
+		"cloudEvents:id":  consumer.CloudEventID,
+		"cloudEvents_id":  consumer.CloudEventID,
+		"Idempotency-Key": consumer.PositionID,
+		"event-id":        consumer.ScopedID(consumer.HeaderID("tenant"), consumer.FirstID(consumer.BrokerID, consumer.HeaderID("event-id"))),
+	} {
+		t.Run(name, func(t *testing.T) {
+			events := newFixture(t).eventsOf(consumer.Config[pgx.Tx]{MessageID: messageID, Handler: consumer.HandlerFunc[pgx.Tx](forward)},
+				header(name, "7"), header("tenant", "7"), header("invoice", "7"))
+
+			require.Len(t, events, 2)
+			for _, e := range events {
+				assert.Equal(t, consumer.Headers{header(name, e.ID), header("tenant", "7"), header("invoice", "7")}, e.Headers)
+			}
+		})
+	}
+}
+
+func TestEventKeepsTheIdentityThatItsWriterChose(t *testing.T) {
+	write := func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+		return outbox.Write(ctx, tx,
+			outbox.Event{Topic: "t", Key: "k", Headers: consumer.Headers{header("ce_id", "own")}},
+			outbox.Event{Topic: "t", Key: "k", ID: m.ID, Headers: m.Headers})
+	}
+	events := newFixture(t).eventsOf(consumer.Config[pgx.Tx]{MessageID: consumer.CloudEventID, Handler: consumer.HandlerFunc[pgx.Tx](write)},
+		header("ce_id", "received"))
+
+	require.Len(t, events, 2)
+	assert.Equal(t, "own", events[0].Headers.Get("ce_id"))
+	assert.Equal(t, "received", events[1].Headers.Get("ce_id"))
+}
