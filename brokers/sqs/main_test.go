@@ -3,6 +3,7 @@ package sqs
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -13,7 +14,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awssqs "github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
+	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/middleware"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -53,7 +56,7 @@ func intercept[In, Out any](client *awssqs.Client, respond func(*In) (*Out, erro
 		next middleware.InitializeHandler) (middleware.InitializeOutput, middleware.Metadata, error) {
 		if input, ok := in.Parameters.(*In); ok {
 			if out, err := respond(input); out != nil || err != nil {
-				return middleware.InitializeOutput{Result: out}, middleware.Metadata{}, err
+				return middleware.InitializeOutput{Result: out}, middleware.Metadata{}, asResponse(err)
 			}
 		}
 		return next.HandleInitialize(ctx, in)
@@ -126,4 +129,12 @@ func newPublisher(t *testing.T, client *awssqs.Client) *Publisher {
 	p, err := NewPublisher(PublisherConfig{Client: client, Base64: true})
 	require.NoError(t, err)
 	return p
+}
+
+// asResponse wraps an API error as the SDK does when SQS has responded with it.
+func asResponse(err error) error {
+	if !errors.As(err, new(smithy.APIError)) {
+		return err
+	}
+	return &smithyhttp.ResponseError{Response: &smithyhttp.Response{Response: &http.Response{StatusCode: http.StatusBadRequest}}, Err: err}
 }
