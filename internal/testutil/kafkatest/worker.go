@@ -149,9 +149,3 @@ func (w *Worker) end(rest func(Delivery)) error {
 		}
 	}
 }
-
-// Eventually is [poll.Until].
-func Eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	poll.Until(t, what, ok)
-}

@@ -68,12 +68,6 @@ func On(t testing.TB, url string) *DB {
 	return newSchema(t, url, migrations.SplitFS, migrations.SplitFeatureFS)
 }
 
-// ForMessages is the same as On.
-func ForMessages(t testing.TB, url string) *DB {
-	t.Helper()
-	return On(t, url)
-}
-
 // WithoutFeatures is like New but creates only the inbox tables of the first release.
 func WithoutFeatures(t testing.TB) *DB {
 	t.Helper()
