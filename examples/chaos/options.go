@@ -95,8 +95,8 @@ func (o options) validateEmbed() error {
 	switch {
 	case !slices.Contains([]string{"", drill.EmbedApp, drill.EmbedOnce, drill.EmbedPush}, o.embed):
 		return errors.New("-embed must be app, once or push")
-	case o.broker == drill.BrokerLocal && (o.embed != drill.EmbedApp || o.outbox != "" || o.demo || !bool(o.inbox)):
-		return errors.New("-broker local runs an app, and cannot be combined with another -embed, -outbox, -demo or -inbox=off")
+	case o.broker == drill.BrokerLocal && (o.embed != drill.EmbedApp || o.outbox != ""):
+		return errors.New("-broker local runs an app, and cannot be combined with another -embed or with -outbox")
 	case o.embed == drill.EmbedApp && (o.demo || !bool(o.inbox) || o.outbox == outboxOff || !bool(o.rewind)):
 		return errors.New("-embed app has every protection, and cannot be combined with -demo, -inbox=off, -outbox=off or -rewind=off")
 	case o.embed == drill.EmbedOnce && (o.demo || !bool(o.inbox) || o.outbox != "" || o.maxBatch > 1):
