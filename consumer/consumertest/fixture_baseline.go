@@ -1,13 +1,11 @@
 package consumertest
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
 )
 
@@ -28,7 +26,7 @@ func (fx *fixture) runBaseline(t *testing.T) {
 		t.Fatalf("consumertest: read the events: %v", err)
 	}
 	fx.samples = o.samples()
-	fx.callsProvider = len(w.calls.list()) > 0
+	fx.callsProvider = len(w.calls()) > 0
 	fx.changesTables = tables.Diff(start.own, fx.baseline.own, fx.ignored) != ""
 
 	for _, check := range []func() string{
@@ -166,16 +164,4 @@ and that Case.Setup inserts the rows that the messages need.
 // indent indents text for quoting in a report.
 func indent(text string) string {
 	return "    " + strings.ReplaceAll(strings.TrimRight(text, "\n"), "\n", "\n    ")
-}
-
-// checkIdempotencyKeys reports a request that carries neither an idempotency key nor a message ID.
-func (fx *fixture) checkIdempotencyKeys(w *worker) string {
-	for _, c := range w.calls.list() {
-		names := func(id string) bool { return id != "" && strings.Contains(c.text, id) }
-		if c.key == "" && !names(c.id) && !names(c.stepKey) &&
-			!slices.ContainsFunc(fx.Messages, func(m *consumer.Message) bool { return names(m.ID) }) {
-			return fmt.Sprintf("the handler calls a service without a key while handling %s:\n\n    %s\n", orSomeMessage(c.id), c.target) + callAdvice
-		}
-	}
-	return ""
 }

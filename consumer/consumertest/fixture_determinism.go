@@ -23,7 +23,7 @@ func (fx *fixture) checkDeterminism(t *testing.T, start *outcome, first *worker,
 		t.Fatalf("consumertest: %v", err)
 	}
 	w := r.process(workerOptions{single: true})
-	if found := w.calls.checkStableKeys(first.calls); found != "" {
+	if found := checkStableKeys(first, w); found != "" {
 		return found
 	}
 	second := r.outcome()

@@ -19,9 +19,8 @@ import (
 type run struct {
 	fixture *fixture
 	t       *testing.T
-	ctx     context.Context        // expires after Case.Timeout
-	db      *sandbox.Run           // its schema is also the subscriber name
-	lost    *sandbox.LostResponses // nil unless the responses of providers are lost
+	ctx     context.Context // expires after Case.Timeout
+	db      *sandbox.Run    // its schema is also the subscriber name
 }
 
 // outcome is the database state after a run.

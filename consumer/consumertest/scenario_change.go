@@ -27,12 +27,12 @@ func changedAfterRollback(sc *scenario) {
 	needed := sc.stableCalls(&changed)
 
 	r := sc.fixture.newRun(sc.t)
-	earlier := r.rollBack(original).calls.contents()
+	earlier := r.rollBack(original).callContents()
 	w := r.process(workerOptions{single: true, source: newSource(&changed)})
 	if len(r.outcome().setAside) > 0 {
 		return // for example with steps.ErrMismatch
 	}
-	made := slices.Concat(earlier, w.calls.contents())
+	made := slices.Concat(earlier, w.callContents())
 	missing := slices.DeleteFunc(needed, func(call string) bool { return slices.Contains(made, call) })
 	if len(missing) > 0 {
 		sc.report("It was committed with the result of this call:\n\n"+indent(strings.Join(earlier, "\n"))+
@@ -44,7 +44,7 @@ func changedAfterRollback(sc *scenario) {
 // stableCalls returns the calls that m makes in both of two runs. Others vary for reasons such as the time.
 func (sc *scenario) stableCalls(m *consumer.Message) []string {
 	calls := func() []string {
-		return sc.fixture.newRun(sc.t).process(workerOptions{single: true, source: newSource(m)}).calls.contents()
+		return sc.fixture.newRun(sc.t).process(workerOptions{single: true, source: newSource(m)}).callContents()
 	}
 	first := calls()
 	if len(first) == 0 {
@@ -75,13 +75,13 @@ func (r *run) rollBack(m *consumer.Message) *worker {
 	return w
 }
 
-// contents returns the target and body of each request, without the step's key, which differs between runs.
-func (c *httpRecorder) contents() []string {
+// callContents returns the target and body of each request, without the step's key, which differs between runs.
+func (w *worker) callContents() []string {
 	var contents []string
-	for _, r := range c.list() {
-		content := r.target + " " + r.body
-		if r.stepKey != "" {
-			content = strings.ReplaceAll(content, r.stepKey, "KEY")
+	for _, c := range w.calls() {
+		content := targetOf(c) + " " + c.Content
+		if c.Step.Key != "" {
+			content = strings.ReplaceAll(content, c.Step.Key, "KEY")
 		}
 		contents = append(contents, content)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
@@ -111,8 +110,7 @@ func replyLost(sc *scenario) {
 
 func providerResponseLost(sc *scenario) {
 	r := sc.fixture.newRun(sc.t)
-	r.lost = new(sandbox.LostResponses)
-	r.process(workerOptions{single: true, config: func(c *consumer.Config[pgx.Tx]) {
+	w := r.process(workerOptions{single: true, loseResponses: true, config: func(c *consumer.Config[pgx.Tx]) {
 		c.Attempts = 1
 		c.RetryLater = []time.Duration{time.Hour}
 		c.Classify = func(err error) error { // an outage would be retried until the test times out
@@ -122,7 +120,7 @@ func providerResponseLost(sc *scenario) {
 			return nil
 		}
 	}})
-	evidence, err := r.lost.Check(r.ctx, r.db)
+	evidence, err := w.provider.CheckLost(r.ctx, r.db)
 	if err != nil {
 		sc.t.Fatalf("consumertest: %v", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
@@ -26,6 +28,7 @@ type workerOptions struct {
 	hooks           hooks
 	delayGoroutines bool // see tracer
 	single          bool // no concurrency and no batches
+	loseResponses   bool // see sandbox.Provider
 	proxy           *faultproxy.Proxy
 	config          func(*consumer.Config[pgx.Tx])
 	inbox           func(*inbox.Config)
@@ -33,17 +36,17 @@ type workerOptions struct {
 
 // worker is a running consumer.Runner with a test source.
 type worker struct {
-	t       *testing.T
-	ctx     context.Context // expires after timeout
-	timeout time.Duration
-	source  *source
-	tracer  *tracer
-	calls   *httpRecorder
-	log     *logBuffer
-	pool    *pgxpool.Pool
-	cancel  context.CancelFunc
-	done    chan struct{}
-	err     error // valid once done is closed
+	t        *testing.T
+	ctx      context.Context // expires after timeout
+	timeout  time.Duration
+	source   *source
+	tracer   *tracer
+	provider *sandbox.Provider
+	log      *logBuffer
+	pool     *pgxpool.Pool
+	cancel   context.CancelFunc
+	done     chan struct{}
+	err      error // valid once done is closed
 
 	batches bool // Case.Worker enables batches
 }
@@ -65,7 +68,7 @@ func (r *run) start(s workerOptions) *worker {
 	w := &worker{t: r.t, ctx: r.ctx, timeout: r.fixture.Timeout, source: s.source,
 		tracer: newTracer(r.db, s.source, s.hooks), log: &logBuffer{}, done: make(chan struct{})}
 	w.tracer.delayGoroutines = s.delayGoroutines
-	w.calls = &httpRecorder{service: r.fixture.HTTP, lost: r.lost}
+	w.provider = &sandbox.Provider{Service: r.fixture.HTTP, LoseResponses: s.loseResponses}
 	runner, err := w.build(r, s)
 	if err != nil {
 		r.t.Fatalf("consumertest: %v", err)
@@ -151,7 +154,7 @@ func (w *worker) build(r *run, s workerOptions) (*consumer.Runner[pgx.Tx], error
 	}
 	c := consumer.Config[pgx.Tx]{Handler: r.fixture.Handler}
 	if r.fixture.Worker != nil {
-		c = r.fixture.Worker(Env{Pool: w.pool, HTTP: w.calls.client(), Schema: r.fixture.db.Schema})
+		c = r.fixture.Worker(Env{Pool: w.pool, HTTP: &http.Client{Transport: w.provider}, Schema: r.fixture.db.Schema})
 	}
 	in := r.fixture.Inbox
 	in.Schema = r.fixture.db.Schema

@@ -20,7 +20,7 @@ type fixture struct {
 	// Set by runBaseline.
 	baseline      tables.Schema
 	status        int
-	provider      *provider
+	provider      *sandbox.Provider
 	stableHeaders []string // equal in two runs, unlike a request ID
 	statements    []string // of the handler
 	spawns        bool     // the handler starts goroutines
@@ -48,7 +48,7 @@ func (fx *fixture) newRun(t *testing.T) *run {
 	db := fx.db.NewRun(t)
 	ctx, cancel := context.WithTimeout(t.Context(), fx.Timeout)
 	t.Cleanup(cancel)
-	r := &run{fixture: fx, t: t, ctx: ctx, db: db, provider: &provider{service: fx.HTTP}}
+	r := &run{fixture: fx, t: t, ctx: ctx, db: db, provider: &sandbox.Provider{Service: fx.HTTP}}
 	r.tracer = &sandbox.Tracer{Run: r.db}
 	t.Cleanup(r.tracer.Close)
 	r.exec("delete from %s.api_idempotency")
@@ -99,7 +99,7 @@ func (fx *fixture) findVariations(t *testing.T, first http.Header, from time.Tim
 		}
 	}
 	r.requireStableKeys(fx.provider)
-	fx.stableCalls = slices.Equal(r.provider.contents(), fx.provider.contents())
+	fx.stableCalls = slices.Equal(contents(r.provider), contents(fx.provider))
 	for _, d := range tables.Differences(fx.baseline, r.snapshot(), fx.ignored) {
 		fx.ignored[d.Column.Name] = d.Harmless(from, time.Now())
 	}

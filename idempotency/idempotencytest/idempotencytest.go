@@ -53,10 +53,11 @@ func Run(t *testing.T, c Case) {
 	if fx.spawns {
 		t.Run("late_goroutine", func(t *testing.T) { lateGoroutine(fx.newRun(t)) })
 	}
-	if fx.provider.used.Load() {
+	callsProvider := len(fx.provider.Calls()) > 0
+	if callsProvider {
 		t.Run("provider_response_lost", func(t *testing.T) { providerResponseLost(fx.newRun(t)) })
 	}
-	if fx.provider.used.Load() && fx.stableCalls {
+	if callsProvider && fx.stableCalls {
 		t.Run("changed_after_rollback", func(t *testing.T) { changedAfterRollback(t, fx) })
 	}
 }

@@ -28,7 +28,7 @@ type run struct {
 	ctx      context.Context // expires after Case.Timeout
 	db       *sandbox.Run
 	tracer   *sandbox.Tracer
-	provider *provider
+	provider *sandbox.Provider
 	closers  []func() // of the servers
 }
 

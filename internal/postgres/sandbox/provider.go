@@ -1,11 +1,16 @@
 package sandbox
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/jackc/pgx/v5"
@@ -13,35 +18,102 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/fence"
 )
 
-// LostResponses loses the provider's responses to steps that have keys. The zero value is ready for
-// concurrent use.
-type LostResponses struct {
-	mu   sync.Mutex
-	keys []string
+// Provider is the transport of Env.HTTP. It records the requests and serves them in process. It is safe
+// for concurrent use once its exported fields are set.
+type Provider struct {
+	Service       http.Handler // nil responds with {}
+	LoseResponses bool         // to the POST and PATCH requests of steps that have keys
+
+	mu       sync.Mutex
+	calls    []Call
+	lostKeys []string
 }
 
-// Lose returns the error of a lost response if r is the POST or PATCH of such a step, or else nil.
-func (l *LostResponses) Lose(r *http.Request) error {
-	step, inStep := fence.StepFrom(r.Context())
-	if !inStep || step.WithoutKeys || (r.Method != http.MethodPost && r.Method != http.MethodPatch) {
-		return nil
+// Call is a request that a Provider has received.
+type Call struct {
+	*http.Request
+	Content string     // the body
+	Step    fence.Step // that made the request, which may send its key in any form
+	InStep  bool
+}
+
+// KeyHeader is the conventional header for an idempotency key, specified in an IETF draft.
+const KeyHeader = "Idempotency-Key"
+
+// NeedsKey reports whether a retry could repeat the effect of c. HTTP defines the methods other than POST
+// and PATCH as idempotent, and a step without keys does not repeat its call.
+func (c Call) NeedsKey() bool {
+	return (c.Method == http.MethodPost || c.Method == http.MethodPatch) && !c.Step.WithoutKeys
+}
+
+// Mentions reports whether the URL, the headers or the body of c contain id. It is false for an empty id.
+func (c Call) Mentions(id string) bool {
+	return id != "" && strings.Contains(fmt.Sprintln(c.URL, c.Header, c.Content), id)
+}
+
+// Calls returns the requests so far, in order.
+func (p *Provider) Calls() []Call {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.calls)
+}
+
+// RoundTrip implements http.RoundTripper.
+func (p *Provider) RoundTrip(r *http.Request) (*http.Response, error) {
+	sent := cmp.Or[io.ReadCloser](r.Body, http.NoBody)
+	defer sent.Close()
+	body, err := io.ReadAll(sent)
+	if err != nil {
+		return nil, err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.keys = append(l.keys, step.Key)
-	return io.ErrUnexpectedEOF
+	if err := p.receive(r, body); err != nil {
+		return nil, err
+	}
+
+	w := httptest.NewRecorder()
+	if p.Service == nil {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.WriteString("{}")
+	} else {
+		served := r.Clone(r.Context())
+		served.Body = io.NopCloser(bytes.NewReader(body))
+		served.RequestURI = r.URL.RequestURI()
+		served.Host = r.URL.Host
+		p.Service.ServeHTTP(w, served)
+	}
+	response := w.Result()
+	response.Request = r
+	return response, nil
 }
 
-// Check returns a failure report if a step whose response was lost is stored as refused, or else "".
+// receive records r, and returns an error if it gets no response.
+func (p *Provider) receive(r *http.Request, body []byte) error {
+	c := Call{Request: r.Clone(r.Context()), Content: string(body)}
+	c.Step, c.InStep = fence.StepFrom(r.Context())
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.calls = append(p.calls, c)
+	if err := r.Context().Err(); err != nil {
+		return err
+	}
+	if p.LoseResponses && c.InStep && c.NeedsKey() {
+		p.lostKeys = append(p.lostKeys, c.Step.Key)
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+
+// CheckLost returns a failure report if a step whose response was lost is stored as refused, or else "".
 // Any other reaction is accepted, because a correct handler may retry, undo or give up.
-func (l *LostResponses) Check(ctx context.Context, r *Run) (string, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.keys) == 0 {
+func (p *Provider) CheckLost(ctx context.Context, r *Run) (string, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.lostKeys) == 0 {
 		return "", nil
 	}
 	rows, _ := r.db.Admin.Query(ctx, `select step from `+r.Schema+stepsSuffix+`.steps s
-where state::text = 'refused' and exists (select from unnest($1::text[]) k where strpos(s::text, k) > 0)`, l.keys)
+where state::text = 'refused' and exists (select from unnest($1::text[]) k where strpos(s::text, k) > 0)`, p.lostKeys)
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if len(names) == 0 {
 		return "", err
