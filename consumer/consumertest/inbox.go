@@ -1,6 +1,7 @@
 package consumertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,10 +60,7 @@ const (
 // await waits until a message is processed or set aside, and returns its state and last error.
 func (in Inbox) await(t testing.TB, id string) (state, string) {
 	t.Helper()
-	timeout := in.Timeout
-	if timeout == 0 {
-		timeout = 10 * time.Second
-	}
+	timeout := cmp.Or(in.Timeout, 10*time.Second)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	for {
@@ -96,11 +94,7 @@ func (in Inbox) lastSetAside(t testing.TB) string {
 }
 
 func (in Inbox) table(name string) string {
-	schema := in.Schema
-	if schema == "" {
-		schema = migrations.DefaultSchema
-	}
-	return pgx.Identifier{schema, name}.Sanitize()
+	return pgx.Identifier{cmp.Or(in.Schema, migrations.DefaultSchema), name}.Sanitize()
 }
 
 func (in Inbox) lookup(ctx context.Context, id string) (s state, why string, err error) {

@@ -98,17 +98,13 @@ func (r *run) lockAll(ctx context.Context) (pgx.Tx, error) {
 }
 
 // waitForCommit waits until the message's deduplication record is visible to other connections.
+// It returns false on an error or timeout.
 func (r *run) waitForCommit(id string) bool {
-	return r.pollUntil("select exists (select from "+r.fixture.db.Schema+".processed_messages where subscriber_id = $1 and message_id = $2)", r.db.Schema, id)
-}
-
-// pollUntil repeats a boolean query until it is true. It returns false on an error or timeout.
-func (r *run) pollUntil(question string, args ...any) bool {
-	for yes := false; ; {
-		if err := r.fixture.db.Admin.QueryRow(r.ctx, question, args...).Scan(&yes); yes || err != nil {
-			return yes
+	sql := "select exists (select from " + r.fixture.db.Schema + ".processed_messages where subscriber_id = $1 and message_id = $2)"
+	for visible := false; ; time.Sleep(pollInterval) {
+		if err := r.fixture.db.Admin.QueryRow(r.ctx, sql, r.db.Schema, id).Scan(&visible); visible || err != nil {
+			return visible
 		}
-		time.Sleep(pollInterval)
 	}
 }
 

@@ -3,7 +3,6 @@ package consumertest
 import (
 	"context"
 	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/ackafter/ackafter/brokers/memory"
@@ -16,9 +15,8 @@ type source struct {
 	broker *memory.Broker
 
 	mu        sync.Mutex
-	live      *stream // the most recent stream
 	given     []*consumer.Message
-	delivered int
+	delivered map[*consumer.Message]delivery // on any stream
 
 	// onPoint, if set, is called with the indexes of messages that reach a crash point.
 	onPoint func(at crashPoint, indexes []int)
@@ -26,7 +24,7 @@ type source struct {
 
 // newSource returns a source with ms to deliver.
 func newSource(ms ...*consumer.Message) *source {
-	s := &source{broker: memory.New()}
+	s := &source{broker: memory.New(), delivered: map[*consumer.Message]delivery{}}
 	s.add(ms...)
 	return s
 }
@@ -35,18 +33,10 @@ func newSource(ms ...*consumer.Message) *source {
 func (s *source) add(ms ...*consumer.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	ms = withDefaultIDs(ms, len(s.given))
-	s.given = append(s.given, ms...)
-	s.broker.Publish(placeholders(ms)...)
-}
-
-// placeholders returns one empty message for the broker to track per message in ms.
-func placeholders(ms []*consumer.Message) []*consumer.Message {
-	kept := make([]*consumer.Message, len(ms))
-	for i := range kept {
-		kept[i] = &consumer.Message{}
+	for _, m := range withDefaultIDs(ms, len(s.given)) {
+		s.broker.Publish(&consumer.Message{ID: strconv.Itoa(len(s.given))}) // a placeholder for the broker to track
+		s.given = append(s.given, m)
 	}
-	return kept
 }
 
 // wait blocks until all messages are acknowledged or ctx is done.
@@ -56,17 +46,13 @@ func (s *source) wait(ctx context.Context) error { return s.broker.Drained(ctx) 
 func (s *source) deliveries() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.delivered
+	return len(s.delivered)
 }
 
 // Run implements consumer.Source.
 func (s *source) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
 	return s.broker.Run(ctx, func(ctx context.Context, inner consumer.Stream) error {
-		own := &stream{Stream: inner, source: s, open: map[*consumer.Message]delivery{}}
-		s.mu.Lock()
-		s.live = own
-		s.mu.Unlock()
-		return serve(ctx, own)
+		return serve(ctx, &stream{Stream: inner, source: s})
 	})
 }
 
@@ -74,14 +60,13 @@ func (s *source) Run(ctx context.Context, serve func(context.Context, consumer.S
 func (s *source) indexOf(m *consumer.Message) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.live.open[m].index
+	return s.delivered[m].index
 }
 
 // stream replaces the broker's placeholders with the source's messages.
 type stream struct {
 	consumer.Stream
 	source *source
-	open   map[*consumer.Message]delivery // guarded by source.mu
 }
 
 type delivery struct {
@@ -107,26 +92,16 @@ func (s *stream) deliver(inner []*consumer.Message) (ms []*consumer.Message, ind
 	s.source.mu.Lock()
 	defer s.source.mu.Unlock()
 	for _, in := range inner {
-		index := publishIndex(in)
+		index, _ := strconv.Atoi(in.ID) // set by add
 		given := s.source.given[index]
 		m := *given
 		m.Redelivered = m.Redelivered || in.Redelivered
 		m.Attempt = 1
-		s.open[&m] = delivery{in, index}
-		s.source.delivered++
+		s.source.delivered[&m] = delivery{in, index}
 		ms = append(ms, &m)
 		indexes = append(indexes, index)
 	}
 	return ms, indexes
-}
-
-// publishIndex parses the offset after the "@" in a placeholder's position.
-func publishIndex(m *consumer.Message) int {
-	n, err := strconv.Atoi(m.Position[strings.LastIndexByte(m.Position, '@')+1:])
-	if err != nil {
-		panic("consumertest: brokers/memory has changed its positions: " + m.Position)
-	}
-	return n
 }
 
 // Ack implements consumer.Stream.
@@ -145,7 +120,7 @@ func (s *stream) find(ms []*consumer.Message) (inner []*consumer.Message, indexe
 	s.source.mu.Lock()
 	defer s.source.mu.Unlock()
 	for _, m := range ms {
-		if d, ok := s.open[m]; ok {
+		if d, ok := s.source.delivered[m]; ok {
 			m = d.inner
 			indexes = append(indexes, d.index)
 		}

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // Proxy forwards connections to one target until the test ends. Create one with [Start] or
@@ -100,10 +102,8 @@ func (p *Proxy) Stall() {
 
 // stall is Stall for a caller that holds p.mu.
 func (p *Proxy) stall() {
-	select {
-	case <-p.flowing:
+	if syncutil.Closed(p.flowing) { // otherwise it is stalled already
 		p.flowing = make(chan struct{})
-	default: // it is stalled already
 	}
 }
 
@@ -125,9 +125,7 @@ func (p *Proxy) Resume() {
 			l.cut()
 		}
 	}
-	select {
-	case <-p.flowing:
-	default:
+	if !syncutil.Closed(p.flowing) {
 		close(p.flowing)
 	}
 }
@@ -151,15 +149,10 @@ func (p *Proxy) waitToForward(l *connection) error {
 	case <-l.done:
 		return net.ErrClosed
 	}
-	if delay <= 0 {
-		return nil
-	}
-	select {
-	case <-time.After(delay):
-		return nil
-	case <-l.done:
+	if delay > 0 && syncutil.ClosedWithin(l.done, delay) {
 		return net.ErrClosed
 	}
+	return nil
 }
 
 // drops reports whether data in direction d is discarded, and if so marks l as lossy.

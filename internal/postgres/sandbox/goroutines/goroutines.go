@@ -2,8 +2,10 @@
 package goroutines
 
 import (
+	"maps"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 )
@@ -99,10 +101,7 @@ func Wait(parent string, known map[string]Site) (left []Site, longLived bool) {
 			}
 		}
 		if !running || time.Now().After(end) {
-			for _, at := range first {
-				left = append(left, at)
-			}
-			return left, running
+			return slices.Collect(maps.Values(first)), running
 		}
 	}
 }

@@ -107,10 +107,8 @@ func (s Schema) Has(table string, column int, value string) bool {
 // values counts the occurrences of each value in a column.
 func (t *Table) values(column int) map[string]int {
 	all := map[string]int{}
-	if t != nil {
-		for _, row := range t.Rows {
-			all[row[column]]++
-		}
+	for _, row := range t.Rows {
+		all[row[column]]++
 	}
 	return all
 }
