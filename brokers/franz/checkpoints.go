@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/internal/checkpoint"
 )
 
@@ -46,7 +47,7 @@ func (r *startResolver) applyCheckpoints(ctx context.Context, client *kgo.Client
 
 func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client, id partitionID, s start, commits map[int32]storedCommit) (start, error) {
 	a := checkpoint.Assignment{
-		Partition: checkpoint.Partition{Group: r.settings.group, Topic: id.topic, TopicID: s.topicID, Number: int(id.number)},
+		Partition: checkpoint.Partition{Group: r.settings.group, Topic: id.topic, TopicID: s.TopicID, Number: int(id.number)},
 		Committed: -1,
 		FirstOffset: func(ctx context.Context, t time.Time) (int64, error) {
 			if t.IsZero() {
@@ -58,10 +59,10 @@ func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client,
 			return listOffset(ctx, client, r.settings.isolation, id, timestampEnd)
 		},
 	}
-	if stored, ok := commits[id.number]; ok && sameTopic(stored.commitMetadata, s.commitMetadata) {
+	if stored, ok := commits[id.number]; ok && sameTopic(stored.Metadata, s.Metadata) {
 		a.Committed = stored.offset
-		a.Mark = stored.mark
-		a.Drained = stored.drained
+		a.Mark = stored.Mark
+		a.Drained = stored.Drained
 	}
 	var err error
 	s.checkpoints, err = r.keeper.Start(ctx, a)
@@ -100,7 +101,7 @@ func closeCheckpoints(starts map[partitionID]start) {
 
 // saveCheckpoints stores the offsets in due as checkpoints, unless keeper is nil. It returns the
 // metadata to commit with each.
-func saveCheckpoints(ctx context.Context, keeper *checkpoint.Keeper, due map[*partition]pendingCommit) (map[partitionID]commitMetadata, error) {
+func saveCheckpoints(ctx context.Context, keeper *checkpoint.Keeper, due map[*partition]pendingCommit) (map[partitionID]commitmeta.Metadata, error) {
 	var marks map[*checkpoint.Tracker]string
 	if keeper != nil {
 		offsets := make(map[*checkpoint.Tracker]int64, len(due))
@@ -113,11 +114,11 @@ func saveCheckpoints(ctx context.Context, keeper *checkpoint.Keeper, due map[*pa
 			return nil, err
 		}
 	}
-	metadata := make(map[partitionID]commitMetadata, len(due))
+	metadata := make(map[partitionID]commitmeta.Metadata, len(due))
 	for p := range due {
-		m := p.start.commitMetadata
-		m.mark = marks[p.start.checkpoints]
-		m.drained = due[p].drained
+		m := p.start.Metadata
+		m.Mark = marks[p.start.checkpoints]
+		m.Drained = due[p].drained
 		metadata[p.partitionID] = m
 	}
 	return metadata, nil

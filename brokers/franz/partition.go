@@ -159,7 +159,7 @@ func (p *partition) message(r *kgo.Record) *consumer.Message {
 		Topic: p.topic, Key: r.Key, Body: r.Value, Position: p.String() + "@" + strconv.FormatInt(r.Offset, 10),
 		Raw: &kafka.Record{
 			Topic: p.topic, Partition: int(p.number), Offset: r.Offset,
-			TopicID: p.start.topicID, LeaderEpoch: r.LeaderEpoch, AppendTime: r.Attrs.TimestampType() == 1,
+			TopicID: p.start.TopicID, LeaderEpoch: r.LeaderEpoch, AppendTime: r.Attrs.TimestampType() == 1,
 		},
 	}
 	if r.Timestamp.UnixMilli() >= 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/push"
 )
 
@@ -88,7 +89,7 @@ func (s *session) poll(ctx context.Context) {
 	for _, fetch := range s.client.PollFetches(ctx) {
 		for _, t := range fetch.Topics {
 			for _, fetched := range t.Partitions {
-				s.distribute(partitionID{t.Topic, fetched.Partition}, formatTopicID(t.TopicID), fetched)
+				s.distribute(partitionID{t.Topic, fetched.Partition}, commitmeta.FormatTopicID(t.TopicID), fetched)
 			}
 		}
 	}
@@ -106,7 +107,7 @@ func (s *session) distribute(id partitionID, topicID string, fetched kgo.FetchPa
 		s.groupFailed(err)
 	case p == nil: // revoked
 		s.health.record(err)
-	case errors.Is(err, kerr.UnknownTopicID), topicID != "" && p.start.topicID != "" && topicID != p.start.topicID:
+	case errors.Is(err, kerr.UnknownTopicID), topicID != "" && p.start.TopicID != "" && topicID != p.start.TopicID:
 		s.end(fmt.Errorf("the topic %q was deleted or recreated: %w", id.topic, errRejoin))
 	case errors.Is(err, kerr.OffsetOutOfRange), errors.As(err, new(*kgo.ErrDataLoss)) && s.settings.failsOnLoss():
 		p.buffer.fail(outOfRange(id, err))

@@ -11,12 +11,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/internal/checkpoint"
 )
 
 // start is where an assigned partition begins.
 type start struct {
-	commitMetadata
+	commitmeta.Metadata
 	offset kgo.Offset
 	commit bool  // offset must be committed at once, to mark it or because it is the current end
 	err    error // the committed offset is unusable
@@ -28,7 +29,7 @@ type start struct {
 
 // storedCommit is an offset that the group has committed.
 type storedCommit struct {
-	commitMetadata
+	commitmeta.Metadata
 	offset int64
 }
 
@@ -59,10 +60,10 @@ func (r *startResolver) resolve(ctx context.Context, client *kgo.Client, propose
 			return nil, fmt.Errorf("topic %q: %w", name, err)
 		}
 		metadata := currentMetadata(topics[name], commits[name])
-		r.firstIDs[name] = cmp.Or(r.firstIDs[name], metadata.topicID)
+		r.firstIDs[name] = cmp.Or(r.firstIDs[name], metadata.TopicID)
 		for number, offset := range offsets {
 			id := partitionID{name, number}
-			starts[id] = r.choose(id, start{commitMetadata: metadata, offset: offset}, commits[name])
+			starts[id] = r.choose(id, start{Metadata: metadata, offset: offset}, commits[name])
 		}
 	}
 	r.resolveEnds(ctx, client, starts)
@@ -77,13 +78,13 @@ func (r *startResolver) choose(id partitionID, s start, commits map[int32]stored
 	last := kgo.NewOffset().AtEnd()
 	stored, committed := commits[id.number]
 	switch {
-	case committed && stored.topicID == "":
+	case committed && stored.TopicID == "":
 		s.offset = s.offset.WithEpoch(-1) // other clients may commit zero for an unknown epoch
-	case committed && sameTopic(stored.commitMetadata, s.commitMetadata):
-	case r.firstIDs[id.topic] != s.topicID: // recreated while this source was running
+	case committed && sameTopic(stored.Metadata, s.Metadata):
+	case r.firstIDs[id.topic] != s.TopicID: // recreated while this source was running
 		s.offset = first
 	case committed:
-		cause := fmt.Errorf("the offset was committed for the topic ID %s, but the topic has the ID %s", stored.topicID, s.topicID)
+		cause := fmt.Errorf("the offset was committed for the topic ID %s, but the topic has the ID %s", stored.TopicID, s.TopicID)
 		s.offset = first
 		if r.settings.reset == last {
 			s.offset = last
@@ -93,7 +94,7 @@ func (r *startResolver) choose(id partitionID, s start, commits map[int32]stored
 		} else {
 			r.settings.Logger.Warn("resetting the offset (kgo.ConsumeResetOffset)", "partition", id.String(), "reason", cause)
 		}
-	case s.offset == last && int(id.number) >= s.partitions: // added after the group began
+	case s.offset == last && int(id.number) >= s.Partitions: // added after the group began
 		s.offset = first
 	}
 	return s
@@ -112,7 +113,7 @@ func (r *startResolver) loadCommits(ctx context.Context, client *kgo.Client) (ma
 		commits[t.Topic] = map[int32]storedCommit{}
 		for _, p := range t.Partitions {
 			if p.Offset >= 0 {
-				commits[t.Topic][p.Partition] = storedCommit{parseCommitMetadata(*cmp.Or(p.Metadata, new(""))), p.Offset}
+				commits[t.Topic][p.Partition] = storedCommit{commitmeta.Parse(*cmp.Or(p.Metadata, new(""))), p.Offset}
 			}
 		}
 	}
@@ -182,24 +183,24 @@ func listOffsets(ctx context.Context, client *kgo.Client, isolation int8, timest
 }
 
 // currentMetadata returns the metadata to commit for a topic. It keeps the lowest stored count.
-func currentMetadata(t kmsg.MetadataResponseTopic, commits map[int32]storedCommit) commitMetadata {
-	m := commitMetadata{topicID: formatTopicID(t.TopicID)}
+func currentMetadata(t kmsg.MetadataResponseTopic, commits map[int32]storedCommit) commitmeta.Metadata {
+	m := commitmeta.Metadata{TopicID: commitmeta.FormatTopicID(t.TopicID)}
 	begun := false
 	for _, stored := range commits {
-		if !sameTopic(stored.commitMetadata, m) {
+		if !sameTopic(stored.Metadata, m) {
 			continue
 		}
 		begun = true
-		if stored.partitions > 0 {
-			m.partitions = min(stored.partitions, cmp.Or(m.partitions, stored.partitions))
+		if stored.Partitions > 0 {
+			m.Partitions = min(stored.Partitions, cmp.Or(m.Partitions, stored.Partitions))
 		}
 	}
 	if !begun {
-		m.partitions = len(t.Partitions)
+		m.Partitions = len(t.Partitions)
 	}
 	return m
 }
 
-func sameTopic(a, b commitMetadata) bool {
-	return a.topicID == "" || b.topicID == "" || a.topicID == b.topicID
+func sameTopic(a, b commitmeta.Metadata) bool {
+	return a.TopicID == "" || b.TopicID == "" || a.TopicID == b.TopicID
 }

@@ -78,7 +78,7 @@ func (c *committer) saveCheckpoints(ctx context.Context, due map[*stream]offset)
 		return err
 	}
 	for s, o := range due {
-		o.metadata.mark = marks[s.checkpoints]
+		o.metadata.Mark = marks[s.checkpoints]
 		due[s] = o
 	}
 	return nil

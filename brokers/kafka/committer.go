@@ -136,7 +136,7 @@ func (c *committer) betweenCommits(f func()) {
 func (c *committer) dropStaleTopics(ctx context.Context, due map[*stream]offset) (gone, err error) {
 	names := map[string]bool{}
 	for s, o := range due {
-		if !o.metadata.id.IsZero() {
+		if !o.id.IsZero() {
 			names[s.topic] = true
 		}
 	}
@@ -150,7 +150,7 @@ func (c *committer) dropStaleTopics(ctx context.Context, due map[*stream]offset)
 	for s, o := range due {
 		id, exists := ids[s.topic]
 		switch {
-		case !names[s.topic], exists && id == o.metadata.id:
+		case !names[s.topic], exists && id == o.id:
 			continue
 		case exists:
 			s.stopCommits()
@@ -200,7 +200,7 @@ func commitRequest(gen *assignment, due map[*stream]offset) offsetcommit.Request
 	topics := map[string][]offsetcommit.RequestPartition{}
 	for s, o := range due {
 		topics[s.topic] = append(topics[s.topic], offsetcommit.RequestPartition{
-			PartitionIndex: int32(s.partition), CommittedOffset: o.at, CommittedLeaderEpoch: o.epoch, CommittedMetadata: o.metadata.String(),
+			PartitionIndex: int32(s.partition), CommittedOffset: o.at, CommittedLeaderEpoch: o.epoch, CommittedMetadata: o.metadata.Encode(),
 		})
 	}
 	request := offsetcommit.Request{

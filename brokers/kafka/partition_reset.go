@@ -17,7 +17,7 @@ func (p *partitionReader) startOffset(ctx context.Context) (int64, error) {
 	if err != nil {
 		return -1, err
 	}
-	p.setTopicMetadata(o.metadata)
+	p.setTopicMetadata(o.id, o.metadata)
 	if err := p.openCheckpoints(ctx, o); err != nil {
 		return -1, err
 	}
@@ -41,7 +41,7 @@ func (p *partitionReader) startOffset(ctx context.Context) (int64, error) {
 	case again:
 		p.tracker.logRecreated(p.name, o.at, first)
 	case p.client.config.Start == StartLast && !o.added:
-		to = p.starts.history.rememberEnd(p.name, o.metadata.id, -1, last)
+		to = p.starts.history.rememberEnd(p.name, o.id, -1, last)
 	}
 	return to, p.resetOffset(ctx, to)
 }
@@ -133,7 +133,7 @@ func (p *partitionReader) handleTopicMismatch(ctx context.Context, o offset) (in
 	}
 	return p.applyOutOfRangePolicy(ctx, o.at, first, first, last, fmt.Sprintf("but for a topic with the id %s, and this one has the id %s: "+
 		"the topic was deleted and created again, or the offset was copied from another cluster "+
-		"(to use it as it is: kafka-consumer-groups --reset-offsets --to-current)", o.staleTopicID, o.metadata.id))
+		"(to use it as it is: kafka-consumer-groups --reset-offsets --to-current)", o.staleTopicID, o.id))
 }
 
 // applyOutOfRangePolicy applies Config.OutOfRange to an unusable committed offset. OutOfRangeFirst

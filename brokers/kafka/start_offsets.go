@@ -8,6 +8,7 @@ import (
 
 	"github.com/segmentio/kafka-go"
 
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 )
 
@@ -100,16 +101,16 @@ func resolveOffsets(t wire.Topic, all map[int]storedOffset) map[int]offset {
 	initial := 0
 	offsets := make(map[int]offset, len(all))
 	for partition, s := range all {
-		id, m := parseCommitMetadata(s.metadata)
-		o := offset{at: s.at, epoch: -1, mark: m.mark, drained: m.drained}
-		if id != "" {
+		m := commitmeta.Parse(s.metadata)
+		o := offset{at: s.at, epoch: -1, mark: m.Mark, drained: m.Drained}
+		if m.TopicID != "" {
 			o.epoch = s.epoch // other clients may commit zero for an unknown epoch
 		}
-		if id != "" && !t.ID.IsZero() && id != t.ID.String() {
-			o.staleTopicID = id
+		if m.TopicID != "" && !t.ID.IsZero() && m.TopicID != t.ID.String() {
+			o.staleTopicID = m.TopicID
 		} else if s.at >= 0 {
 			begun = true
-			if n := m.partitions; n > 0 && (initial == 0 || n < initial) {
+			if n := m.Partitions; n > 0 && (initial == 0 || n < initial) {
 				initial = n
 			}
 		}
@@ -119,7 +120,8 @@ func resolveOffsets(t wire.Topic, all map[int]storedOffset) map[int]offset {
 		initial = t.Partitions
 	}
 	for partition, o := range offsets {
-		o.metadata = commitMetadata{id: t.ID, partitions: initial}
+		o.id = t.ID
+		o.metadata = commitmeta.Metadata{TopicID: t.ID.String(), Partitions: initial}
 		o.added = partition >= initial
 		offsets[partition] = o
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 )
 
@@ -12,10 +13,10 @@ func TestResolveOffsetsDetectsAddedPartitions(t *testing.T) {
 	t.Parallel()
 	none := storedOffset{at: -1, epoch: -1}
 	mine := func(n int) storedOffset {
-		return storedOffset{at: 5, epoch: 2, metadata: commitMetadata{id: testID, partitions: n}.String()}
+		return storedOffset{at: 5, epoch: 2, metadata: commitmeta.Metadata{TopicID: testID.String(), Partitions: n}.Encode()}
 	}
 	foreign := storedOffset{at: 5, epoch: 0, metadata: "by another client"}
-	other := storedOffset{at: 5, epoch: 2, metadata: commitMetadata{id: wire.TopicID{9}, partitions: 1}.String()}
+	other := storedOffset{at: 5, epoch: 2, metadata: commitmeta.Metadata{TopicID: wire.TopicID{9}.String(), Partitions: 1}.Encode()}
 	for _, c := range []struct {
 		name  string
 		all   []storedOffset
@@ -44,7 +45,7 @@ func TestResolveOffsetsDetectsAddedPartitions(t *testing.T) {
 				if o.added {
 					added = append(added, i)
 				}
-				if o.metadata != (commitMetadata{id: testID, partitions: c.mark}) || (o.staleTopicID != "") != (c.all[i] == other) {
+				if o.id != testID || o.metadata != (commitmeta.Metadata{TopicID: testID.String(), Partitions: c.mark}) || (o.staleTopicID != "") != (c.all[i] == other) {
 					t.Errorf("partition %d: %+v", i, o)
 				}
 			}
@@ -70,20 +71,4 @@ func TestEpochs(t *testing.T) {
 	if e = e.from(35); len(e) != 1 || e.of(35) != 2 {
 		t.Errorf("left are %v", e)
 	}
-}
-
-// Any metadata can be parsed, and ours round-trips.
-func FuzzCommitMetadata(f *testing.F) {
-	f.Add("ackafter topic-id=AQIDBAUGBwgJCgsMDQ4PEA partitions=3", []byte("0123456789abcdef"), 3)
-	f.Add("ackafter partitions=-1 topic-id", []byte{}, 0)
-	f.Fuzz(func(t *testing.T, metadata string, id []byte, partitions int) {
-		if _, got := parseCommitMetadata(metadata); got.partitions < 0 {
-			t.Errorf("%q says that there are %d partitions", metadata, got.partitions)
-		}
-		m := commitMetadata{partitions: max(partitions, 0)}
-		copy(m.id[:], id)
-		if gotID, got := parseCommitMetadata(m.String()); gotID != m.id.String() || got.partitions != m.partitions {
-			t.Errorf("%q is read as %q, %d", m, gotID, got.partitions)
-		}
-	})
 }

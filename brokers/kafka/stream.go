@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/checkpoint"
@@ -32,7 +33,7 @@ type stream struct {
 
 	mu               sync.Mutex
 	id               wire.TopicID // zero if the brokers have no topic IDs
-	partitions       int          // see commitMetadata
+	partitions       int          // see commitmeta.Metadata
 	epochs           epochs
 	begun            bool // watermark is set
 	watermark        watermark
@@ -72,12 +73,12 @@ func newStream(c Config, topic string, partition, fetchBytes int) *stream {
 func partitionName(topic string, partition int) string { return topic + "/" + strconv.Itoa(partition) }
 
 // setTopicMetadata sets the metadata for commits. Call it before begin.
-func (s *stream) setTopicMetadata(m commitMetadata) {
+func (s *stream) setTopicMetadata(id wire.TopicID, m commitmeta.Metadata) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.id = m.id
-	s.idText = m.id.String()
-	s.partitions = m.partitions
+	s.id = id
+	s.idText = m.TopicID
+	s.partitions = m.Partitions
 }
 
 // stopCommits is called when the topic was recreated: offsets of the old topic must
@@ -307,9 +308,9 @@ func (s *stream) pendingCommit() (offset, bool) {
 	defer s.mu.Unlock()
 	at := s.watermark.position()
 	s.epochs = s.epochs.from(at - 1)
-	o := offset{at: at, epoch: s.epochs.of(at - 1), metadata: commitMetadata{id: s.id, partitions: s.partitions}}
-	o.metadata.drained = s.closed && s.checkpoints != nil && s.readable >= 0 && at >= s.readable
-	return o, s.begun && !s.recreated && (at > s.committed || s.commitUnknown || o.metadata.drained)
+	o := offset{at: at, epoch: s.epochs.of(at - 1), id: s.id, metadata: commitmeta.Metadata{TopicID: s.idText, Partitions: s.partitions}}
+	o.metadata.Drained = s.closed && s.checkpoints != nil && s.readable >= 0 && at >= s.readable
+	return o, s.begun && !s.recreated && (at > s.committed || s.commitUnknown || o.metadata.Drained)
 }
 
 // markCommitted records a successful commit, which frees space in the window.

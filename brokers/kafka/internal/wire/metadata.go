@@ -2,9 +2,10 @@ package wire
 
 import (
 	"context"
-	"encoding/base64"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 )
 
 // Versions of the Metadata request.
@@ -21,12 +22,7 @@ type TopicID [16]byte
 func (id TopicID) IsZero() bool { return id == TopicID{} }
 
 // String returns the form that kafka-topics prints, or "" for the zero ID.
-func (id TopicID) String() string {
-	if id.IsZero() {
-		return ""
-	}
-	return base64.RawURLEncoding.EncodeToString(id[:])
-}
+func (id TopicID) String() string { return commitmeta.FormatTopicID(id) }
 
 // Topic is a snapshot of a topic's metadata.
 type Topic struct {

@@ -1,0 +1,72 @@
+// Package commitmeta defines the text that both Kafka sources store with each committed offset. Groups
+// keep it across releases, so the format never changes.
+package commitmeta
+
+import (
+	"encoding/base64"
+	"strconv"
+	"strings"
+)
+
+// Metadata is stored with each committed offset. The topic ID detects a recreated topic,
+// because the group stores offsets by name only. The partition count detects partitions added
+// later. An offset without metadata comes from another client or an operator, and is trusted.
+type Metadata struct {
+	TopicID    string // from FormatTopicID
+	Partitions int    // count when the group first read the topic; 0 if unknown
+	Mark       string // with consumer.Config.Rewind; see package checkpoint
+	Drained    bool   // with a mark; see checkpoint.Assignment.Drained
+}
+
+const prefix = "ackafter"
+
+// Encode returns the text to store: "ackafter topic-id=Jx0q… partitions=3".
+func (m Metadata) Encode() (text string) {
+	if m.TopicID != "" {
+		text += " topic-id=" + m.TopicID
+	}
+	if m.Partitions > 0 {
+		text += " partitions=" + strconv.Itoa(m.Partitions)
+	}
+	if m.Mark != "" {
+		text += " checkpoint=" + m.Mark
+	}
+	if m.Drained {
+		text += " drained"
+	}
+	if text == "" {
+		return ""
+	}
+	return prefix + text
+}
+
+// Parse parses the result of Encode. It returns the zero value for the metadata of other clients.
+func Parse(text string) (m Metadata) {
+	words := strings.Fields(text)
+	if len(words) == 0 || words[0] != prefix {
+		return m
+	}
+	for _, word := range words[1:] {
+		switch key, value, _ := strings.Cut(word, "="); key {
+		case "topic-id":
+			m.TopicID = value
+		case "partitions":
+			if n, err := strconv.Atoi(value); err == nil && n > 0 {
+				m.Partitions = n
+			}
+		case "checkpoint":
+			m.Mark = value
+		case "drained":
+			m.Drained = true
+		}
+	}
+	return m
+}
+
+// FormatTopicID returns the form that kafka-topics prints, or "" for the zero ID of brokers before Kafka 2.8.
+func FormatTopicID(id [16]byte) string {
+	if id == [16]byte{} {
+		return ""
+	}
+	return base64.RawURLEncoding.EncodeToString(id[:])
+}
