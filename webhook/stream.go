@@ -3,7 +3,6 @@ package webhook
 import (
 	"context"
 	"errors"
-	"io"
 	"slices"
 	"strconv"
 	"sync"
@@ -50,20 +49,7 @@ func newStream(cfg Config, perKey int, stopping <-chan struct{}, needFetch chan 
 func (s *stream) Name() string { return "webhook " + s.topic }
 
 func (s *stream) Next(ctx context.Context, limit int) ([]*consumer.Message, error) {
-	for !syncutil.Closed(s.stopping) {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		if ms := s.take(max(limit, 1)); len(ms) > 0 {
-			return ms, nil
-		}
-		select {
-		case <-s.notEmpty:
-		case <-s.stopping:
-		case <-ctx.Done():
-		}
-	}
-	return nil, io.EOF
+	return syncutil.Next(ctx, s.stopping, s.notEmpty, func() []*consumer.Message { return s.take(max(limit, 1)) })
 }
 
 func (s *stream) take(limit int) []*consumer.Message {

@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"fmt"
-	"io"
 	"strconv"
 	"sync"
 	"time"
@@ -104,22 +103,7 @@ func (s *stream) begin(at offset, committed int64) {
 func (s *stream) Name() string { return s.name }
 
 func (s *stream) Next(ctx context.Context, limit int) ([]*consumer.Message, error) {
-	for {
-		if syncutil.Closed(s.ended) {
-			return nil, io.EOF
-		}
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		if ms := s.take(max(limit, 1)); len(ms) > 0 {
-			return ms, nil
-		}
-		select {
-		case <-s.ended:
-		case <-ctx.Done():
-		case <-s.buffer.notEmpty:
-		}
-	}
+	return syncutil.Next(ctx, s.ended, s.buffer.notEmpty, func() []*consumer.Message { return s.take(max(limit, 1)) })
 }
 
 // maxTakeBytes ends a call of Next early, because the runner learns the size of messages only afterward.

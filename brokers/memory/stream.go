@@ -31,23 +31,11 @@ type delivery struct {
 func (s *stream) Name() string { return s.queue.name }
 
 func (s *stream) Next(ctx context.Context, n int) ([]*consumer.Message, error) {
-	for {
-		if syncutil.Closed(s.done) {
-			syncutil.Signal(s.queue.notEmpty) // the token may have been meant for the next owner
-			return nil, io.EOF
-		}
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		if ms := s.queue.take(s, max(n, 1)); ms != nil {
-			return ms, nil
-		}
-		select {
-		case <-s.done:
-		case <-ctx.Done():
-		case <-s.queue.notEmpty:
-		}
+	ms, err := syncutil.Next(ctx, s.done, s.queue.notEmpty, func() []*consumer.Message { return s.queue.take(s, max(n, 1)) })
+	if errors.Is(err, io.EOF) {
+		syncutil.Signal(s.queue.notEmpty) // the token may have been meant for the next owner
 	}
+	return ms, err
 }
 
 func (s *stream) Ack(ctx context.Context, ms ...*consumer.Message) error {

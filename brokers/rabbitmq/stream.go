@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"runtime/debug"
 	"strconv"
 	"sync"
@@ -108,22 +107,7 @@ func (s *stream) ReceivingFor() time.Duration {
 }
 
 func (s *stream) Next(ctx context.Context, n int) ([]*consumer.Message, error) {
-	for {
-		if syncutil.Closed(s.ended) {
-			return nil, io.EOF
-		}
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		if ms := s.take(max(n, 1)); ms != nil {
-			return ms, nil
-		}
-		select {
-		case <-s.ended:
-		case <-ctx.Done():
-		case <-s.notEmpty:
-		}
-	}
+	return syncutil.Next(ctx, s.ended, s.notEmpty, func() []*consumer.Message { return s.take(max(n, 1)) })
 }
 
 // take returns up to n unread messages. It does not block.

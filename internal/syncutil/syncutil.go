@@ -3,6 +3,7 @@ package syncutil
 
 import (
 	"context"
+	"io"
 	"time"
 )
 
@@ -42,4 +43,23 @@ func WithGracePeriod(ctx context.Context, grace time.Duration) (context.Context,
 	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
 	return extended, func() { stop(); cancel() }
+}
+
+// Next implements consumer.Stream.Next. It returns the first result of take that is not empty, and calls
+// take again after each signal of notEmpty. It returns io.EOF once ended is closed, or the error of ctx.
+func Next[T any](ctx context.Context, ended, notEmpty <-chan struct{}, take func() []T) ([]T, error) {
+	for !Closed(ended) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		if taken := take(); len(taken) > 0 {
+			return taken, nil
+		}
+		select {
+		case <-notEmpty:
+		case <-ended:
+		case <-ctx.Done():
+		}
+	}
+	return nil, io.EOF
 }
