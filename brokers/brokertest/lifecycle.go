@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 func testServeError(t *testing.T, h Harness) {
@@ -57,9 +58,7 @@ func testLost(t *testing.T, h Harness) {
 		}
 		begun <- struct{}{}
 		<-ctx.Done()
-		select {
-		case <-ended:
-		default:
+		if !syncutil.Closed(ended) {
 			close(ended)
 		}
 		return nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // concurrentAcker reads streams and acknowledges from several goroutines in random order.
@@ -67,10 +68,7 @@ func (c *concurrentAcker) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change()
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	syncutil.Signal(c.changed)
 }
 
 func (c *concurrentAcker) counts() (seen, acked int) {

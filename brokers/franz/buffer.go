@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // buffer queues a partition's fetched records. It never blocks, but pauses fetching while it is
@@ -31,7 +33,7 @@ func (b *buffer) add(records []*kgo.Record, limit int) {
 		b.bytes = b.bytes + sizeOf(records)
 		b.limit = limit
 		b.updatePause()
-		signal(b.changed)
+		syncutil.Signal(b.changed)
 	}
 }
 
@@ -41,7 +43,7 @@ func (b *buffer) fail(err error) {
 	defer b.mu.Unlock()
 	b.err = cmp.Or(b.err, err)
 	b.updatePause()
-	signal(b.changed)
+	syncutil.Signal(b.changed)
 }
 
 // take removes up to n records. It returns the error from fail once the buffer is empty.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/push"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // session is the lifetime of one franz-go client. Its poll loop only distributes records and never
@@ -162,7 +163,7 @@ func (s *session) open(ctx context.Context, offsets map[string]map[int32]kgo.Off
 		}
 		offsets[id.topic][id.number] = s.partitions[id].start.offset
 	}
-	signal(s.commitSoon)
+	syncutil.Signal(s.commitSoon)
 	return offsets, nil
 }
 
@@ -210,13 +211,8 @@ const lagInterval = 5 * time.Second
 
 // lagLoop updates the lag of paused partitions, because they do not fetch.
 func (s *session) lagLoop(ctx context.Context) {
-	for {
-		select {
-		case <-time.After(lagInterval):
-			s.updateLag(ctx)
-		case <-ctx.Done():
-			return
-		}
+	for syncutil.Sleep(ctx, lagInterval) {
+		s.updateLag(ctx)
 	}
 }
 
@@ -229,7 +225,7 @@ func (s *session) updateLag(ctx context.Context) {
 			paused = append(paused, partitionID{topic, number})
 		}
 	}
-	ends := listEnds(ctx, s.client, s.settings.isolation, paused)
+	ends := listOffsets(ctx, s.client, s.settings.isolation, timestampEnd, paused)
 	for _, p := range s.assigned() {
 		if end, ok := ends[p.partitionID]; ok {
 			p.window.setEnd(end)
@@ -266,11 +262,4 @@ func (s *session) commit(ctx context.Context) bool {
 		s.health.record(fmt.Errorf("commit offsets: %w", err))
 	}
 	return err == nil
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -129,7 +129,7 @@ func (r *startResolver) resolveEnds(ctx context.Context, client *kgo.Client, sta
 			ids = append(ids, id)
 		}
 	}
-	ends := listEnds(ctx, client, r.settings.isolation, ids)
+	ends := listOffsets(ctx, client, r.settings.isolation, timestampEnd, ids)
 	for id, s := range starts {
 		if end, ok := ends[id]; ok {
 			s.offset = kgo.NewOffset().At(end)
@@ -139,14 +139,9 @@ func (r *startResolver) resolveEnds(ctx context.Context, client *kgo.Client, sta
 	}
 }
 
-// listEnds returns the offset after the last readable record of each partition that responds.
-func listEnds(ctx context.Context, client *kgo.Client, isolation int8, ids []partitionID) map[partitionID]int64 {
-	return listOffsets(ctx, client, isolation, timestampEnd, ids)
-}
-
 // The values of a ListOffsets request that stand for the bounds of the log.
 const (
-	timestampEnd   = -1
+	timestampEnd   = -1 // the offset after the last readable record
 	timestampStart = -2
 )
 

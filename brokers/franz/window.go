@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // window tracks a partition's records from delivery to commit. They are identified by sequence
@@ -57,7 +59,7 @@ func (w *window) settle(sequence int64) {
 		w.unsettled = w.unsettled[1:]
 	}
 	if len(w.unsettled) == 0 {
-		signal(w.changed)
+		syncutil.Signal(w.changed)
 	}
 	w.requestCommit()
 }
@@ -65,7 +67,7 @@ func (w *window) settle(sequence int64) {
 // requestCommit requests a commit that frees half of the window, or any part of a full one.
 func (w *window) requestCommit() {
 	if due := int(w.settled.count - w.committed.count); due > 0 && due+max(due, len(w.unsettled)) >= w.limit {
-		signal(w.commitSoon)
+		syncutil.Signal(w.commitSoon)
 	}
 }
 
@@ -79,7 +81,7 @@ func (w *window) markCommitted(m mark) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.committed = m
-	signal(w.changed)
+	syncutil.Signal(w.changed)
 }
 
 func (w *window) setEnd(end int64) {

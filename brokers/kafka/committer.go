@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/internal/checkpoint"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // committer commits the offsets of all partitions of one generation. The coordinator rejects
@@ -52,11 +53,9 @@ func (c *committer) run(interval time.Duration, stop <-chan struct{}) {
 		case <-c.commitSoon:
 		case <-stop:
 		}
-		select {
-		case <-stop: // takes priority, because each commit may take a RequestTimeout
+		if syncutil.Closed(stop) { // takes priority, because each commit may take a RequestTimeout
 			c.onResult(c.flushLast())
 			return
-		default:
 		}
 		err := c.flush(context.Background())
 		c.onResult(err)

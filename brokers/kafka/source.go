@@ -13,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/sourcelink"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // Source is one member of a consumer group. It implements [consumer.Source], [consumer.Validator],
@@ -137,12 +138,10 @@ func (s *Source) Check(ctx context.Context, p consumer.Plan) error {
 	if !errors.Is(err, kafka.UnknownTopicOrPartition) {
 		return err
 	}
-	select { // a new topic takes a moment to propagate to all brokers
-	case <-time.After(time.Second):
-		return s.checkCluster(ctx, p)
-	case <-ctx.Done():
+	if !syncutil.Sleep(ctx, time.Second) { // a new topic takes a moment to propagate to all brokers
 		return err
 	}
+	return s.checkCluster(ctx, p)
 }
 
 func (s *Source) checkCluster(ctx context.Context, p consumer.Plan) error {

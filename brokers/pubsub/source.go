@@ -19,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 const (
@@ -209,12 +210,7 @@ func (s *Source) forward(ctx context.Context, stream *push.Stream) error {
 
 // probe tests the connection while no messages arrive, because the client reconnects silently.
 func (s *Source) probe(ctx context.Context) {
-	for {
-		select {
-		case <-time.After(s.probeEvery):
-		case <-ctx.Done():
-			return
-		}
+	for syncutil.Sleep(ctx, s.probeEvery) {
 		if s.active.Swap(false) {
 			continue
 		}

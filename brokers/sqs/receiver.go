@@ -14,6 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 const (
@@ -85,10 +86,7 @@ func (r *receiver) poll(ctx context.Context) error {
 			waits.Reset()
 			continue
 		}
-		select {
-		case <-time.After(waits.Next()):
-		case <-r.stream.Stopping():
-		}
+		syncutil.ClosedWithin(r.stream.Stopping(), waits.Next())
 	}
 }
 
