@@ -104,18 +104,13 @@ func isTimeout(err error) bool {
 
 // explainTLS explains a TLS error, which is never transient. It returns nil for other errors.
 func explainTLS(at string, err error) error {
-	var (
-		header    tls.RecordHeaderError
-		verify    *tls.CertificateVerificationError
-		authority x509.UnknownAuthorityError
-		host      x509.HostnameError
-	)
+	otherHost := errors.As(err, new(x509.HostnameError))
 	switch {
-	case errors.As(err, &header):
+	case errors.As(err, new(tls.RecordHeaderError)):
 		return fmt.Errorf("kafka: %s does not speak TLS: leave Config.TLS nil, or use the brokers' TLS port: %w", at, err)
-	case errors.As(err, &authority), errors.As(err, &verify) && !errors.As(err, &host):
+	case errors.As(err, new(x509.UnknownAuthorityError)), errors.As(err, new(*tls.CertificateVerificationError)) && !otherHost:
 		return fmt.Errorf("kafka: the certificate of %s is not trusted: set RootCAs of Config.TLS: %w", at, err)
-	case errors.As(err, &host):
+	case otherHost:
 		return fmt.Errorf("kafka: the certificate of %s is for another host: use its name in Config.Brokers, or set ServerName of Config.TLS: %w", at, err)
 	case isHandshakeAlert(err):
 		return fmt.Errorf("kafka: %s rejected the TLS handshake: set Certificates of Config.TLS to a client certificate that it trusts: %w", at, err)

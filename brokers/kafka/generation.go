@@ -10,17 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // generation runs this member's partitions from one rebalance to the next.
 type generation struct {
-	client  *client
-	member  *member
-	tracker *healthTracker
-	history *topicHistory
-	serve   func(context.Context, consumer.Stream) error
+	*membership
 
 	assignment *assignment
 	partitions []*partitionReader
@@ -33,7 +28,7 @@ type generation struct {
 
 func newGeneration(m *membership, gen *assignment) *generation {
 	g := &generation{
-		client: m.client, member: m.member, tracker: m.tracker, history: m.history, serve: m.serve, assignment: gen,
+		membership: m, assignment: gen,
 		fetcher: newFetcher(m.client.fetch, m.client.config.FetchWait),
 		commits: &committer{
 			client: m.client, gen: gen, keeper: m.keeper, onResult: m.tracker.recordCommit,

@@ -197,22 +197,19 @@ func (h *healthTracker) clearFailure(name string) {
 	delete(h.failures, name)
 }
 
-// recordTopic records whether a topic is available. A missing one may have no reader to report it.
-func (h *healthTracker) recordTopic(t wire.Topic) {
-	if name := "topic " + t.Name; t.Err != nil {
-		h.recordFailure(name, t.Err)
+// record records the result of an attempt under name.
+func (h *healthTracker) record(name string, err error) {
+	if err != nil {
+		h.recordFailure(name, err)
 	} else {
 		h.recordSuccess(name)
 	}
 }
 
-func (h *healthTracker) recordHeartbeat(err error) {
-	if err != nil {
-		h.recordFailure(heartbeatKey, err)
-	} else {
-		h.recordSuccess(heartbeatKey)
-	}
-}
+// recordTopic records whether a topic is available. A missing one may have no reader to report it.
+func (h *healthTracker) recordTopic(t wire.Topic) { h.record("topic "+t.Name, t.Err) }
+
+func (h *healthTracker) recordHeartbeat(err error) { h.record(heartbeatKey, err) }
 
 // recordCommit records the result of a commit. Being fenced by a rebalance is not a failure.
 func (h *healthTracker) recordCommit(err error) {

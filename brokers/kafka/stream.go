@@ -114,14 +114,7 @@ func (s *stream) take(limit int) []*consumer.Message {
 	limit = min(limit, s.capacity())
 	var ms []*consumer.Message
 	var r wire.Record
-	for bytes := 0; len(ms) < limit && bytes < maxTakeBytes; {
-		if s.batch == nil {
-			s.batch = s.buffer.pop()
-			if s.batch == nil {
-				break
-			}
-			s.startBatch(s.batch)
-		}
+	for bytes := 0; len(ms) < limit && bytes < maxTakeBytes && s.loadBatch(); {
 		if !s.batch.Next(&r) {
 			if s.batch.Err != nil {
 				s.abort(s.batch.Err)
@@ -156,17 +149,7 @@ func (s *stream) finishBatch() {
 // Left uncommitted, they would look like lost messages once retention deletes them. Call it after
 // the last Next.
 func (s *stream) skipEmptyBatches() {
-	for {
-		if s.batch == nil {
-			s.batch = s.buffer.pop()
-			if s.batch == nil {
-				return
-			}
-			s.startBatch(s.batch)
-		}
-		if s.batch.Remaining() > 0 || s.batch.Err != nil {
-			return
-		}
+	for s.loadBatch() && s.batch.Remaining() <= 0 && s.batch.Err == nil {
 		s.finishBatch()
 	}
 }
@@ -182,11 +165,20 @@ func (s *stream) capacity() int {
 
 func (s *stream) full() bool { return len(s.watermark.offsets) >= s.window }
 
-// startBatch records the batch's leader epoch.
-func (s *stream) startBatch(b *wire.Batch) {
+// loadBatch reports whether there is a batch to read. Without a current one, it takes the next
+// from the buffer, and records its leader epoch.
+func (s *stream) loadBatch() bool {
+	if s.batch != nil {
+		return true
+	}
+	s.batch = s.buffer.pop()
+	if s.batch == nil {
+		return false
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.epochs = s.epochs.add(b)
+	s.epochs = s.epochs.add(s.batch)
+	return true
 }
 
 // deliver adds offset to the watermark, and reports whether it may be a redelivery.
