@@ -2,15 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/ackafter/ackafter/cmd/ackafter/internal/doctor"
 	"github.com/ackafter/ackafter/internal/operator"
 )
-
-var errFindings = errors.New("check found a problem")
 
 func check(ctx context.Context, c *invocation) error {
 	d := doctor.Deployment{HandlerTimeout: 30 * time.Second}
@@ -43,7 +40,7 @@ func check(ctx context.Context, c *invocation) error {
 		}
 	})
 	if err == nil && slices.ContainsFunc(findings, func(f doctor.Finding) bool { return f.Level == doctor.Problem }) {
-		return errFindings
+		return findingsError("check found a problem")
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func run(ctx context.Context, p process, args []string) int {
 	switch {
 	case errors.As(err, new(usageError)):
 		return exitUsage
-	case errors.Is(err, errFindings), errors.As(err, new(findingsError)):
+	case errors.As(err, new(findingsError)):
 		return exitFindings
 	}
 	return exitFailed

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
+	service "github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/retention"
 )
@@ -73,7 +74,7 @@ func runRetention(ctx context.Context, c *invocation) error {
 	}
 	return errors.Join(err, c.print(map[string]any{"tables": tables, "dry_run": !*yes}, func(t *printer) {
 		table(t, tables, "All rows are kept forever.", []any{"TABLE", "RETENTION", title, "SKIPPED PAGES", "CUT-OFF", "LAG"}, func(r cleanResult) []any {
-			return []any{r.Table, r.kept, r.Rows, r.SkippedPages, cmp.Or(operator.Time(r.Cutoff), "-"), operator.Span(time.Duration(r.LagSeconds) * time.Second)}
+			return []any{r.Table, r.kept, r.Rows, r.SkippedPages, cmp.Or(operator.Time(r.Cutoff), "-"), service.Span(time.Duration(r.LagSeconds) * time.Second)}
 		})
 	}))
 }
@@ -117,5 +118,5 @@ func formatKeep(r retention.Result) string {
 	case retention.Forever:
 		return "forever"
 	}
-	return operator.Span(r.Keep)
+	return service.Span(r.Keep)
 }

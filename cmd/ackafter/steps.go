@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/internal/plaintext"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	service "github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/steps"
 )
@@ -51,7 +52,7 @@ func resolveStep(ctx context.Context, c *invocation) error {
 	})
 	var busy interface{ RetryAfter() time.Duration }
 	if errors.As(err, &busy) {
-		return fmt.Errorf("%w: check the provider again in %s, and then repeat this command", err, operator.Span(busy.RetryAfter()+time.Second))
+		return fmt.Errorf("%w: check the provider again in %s, and then repeat this command", err, service.Span(busy.RetryAfter()+time.Second))
 	}
 	if err != nil {
 		return err

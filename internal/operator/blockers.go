@@ -48,17 +48,23 @@ order by messages desc, 1, 2`
 
 // Blockers returns the messages that block others, those that block the most first. The empty
 // subscriber means all.
-func Blockers(ctx context.Context, pool *pgxpool.Pool, schema, subscriber string) (all []Blocker, err error) {
+func Blockers(ctx context.Context, pool *pgxpool.Pool, schema, subscriber string) ([]Blocker, error) {
+	scan := func(row pgx.CollectableRow) (b Blocker, err error) {
+		err = row.Scan(&b.Subscriber, &b.ID, &b.Reason, &b.Signature, &b.Error, &b.Blocked.N, &b.Blocked.AtLeast)
+		return b, err
+	}
+	return queryFailed(ctx, pool, schema, scan, blockersSQL, subscriber, SampleSize, maxBlockers)
+}
+
+// queryFailed returns the rows of a query on failed_messages; see expandFailed.
+func queryFailed[T any](ctx context.Context, pool *pgxpool.Pool, schema string, scan pgx.RowToFunc[T], sql string, args ...any) (all []T, err error) {
 	err = readOnly(ctx, pool, func(tx pgx.Tx) error {
-		sql, err := expandFailed(ctx, tx, schema, blockersSQL)
+		sql, err := expandFailed(ctx, tx, schema, sql)
 		if err != nil {
 			return err
 		}
-		rows, _ := tx.Query(ctx, sql, pgx.QueryExecModeDescribeExec, subscriber, SampleSize, maxBlockers)
-		all, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (b Blocker, err error) {
-			err = row.Scan(&b.Subscriber, &b.ID, &b.Reason, &b.Signature, &b.Error, &b.Blocked.N, &b.Blocked.AtLeast)
-			return b, err
-		})
+		rows, _ := tx.Query(ctx, sql, append([]any{pgx.QueryExecModeDescribeExec}, args...)...)
+		all, err = pgx.CollectRows(rows, scan)
 		return err
 	})
 	return all, pgtx.WithRemedy(err, schema, pgtx.Grants{"failed_messages": "select"})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/status"
 )
 
 // Unknown lists the reasons why a message may not be found.
@@ -45,22 +46,9 @@ func Next(m failures.Summary) string {
 	case m.NextAttempt.IsZero():
 		return "blocked by an earlier message"
 	case wait > 0:
-		return "retry in " + Span(wait)
+		return "retry in " + status.Span(wait)
 	}
 	return "due now"
-}
-
-// Span returns d in one unit, rounded down.
-func Span(d time.Duration) string {
-	switch {
-	case d >= 2*day:
-		return fmt.Sprintf("%dd", d/day)
-	case d >= 2*time.Hour:
-		return fmt.Sprintf("%dh", d/time.Hour)
-	case d >= 2*time.Minute:
-		return fmt.Sprintf("%dm", d/time.Minute)
-	}
-	return fmt.Sprintf("%ds", max(d, 0)/time.Second)
 }
 
 // Ago formats the time since t, or returns "" if t is zero.
@@ -68,7 +56,7 @@ func Ago(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
-	return Span(time.Since(t)) + " ago"
+	return status.Span(time.Since(t)) + " ago"
 }
 
 // Time formats t in UTC, or returns "" if t is zero.

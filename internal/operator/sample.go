@@ -7,7 +7,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
 // SampleSize is the number of failed messages that a summary reads if it must be fast. Each may be
@@ -25,15 +24,6 @@ from ` + newestSQL + ` group by 1, 2, 4 order by 5 desc, 1, 2, 4 limit $3::int8`
 
 // NewestGroups is like failures.Store.Groups for only the newest SampleSize messages of a subscriber,
 // or of all. The groups have no Pattern, and their Example may be any of their messages.
-func NewestGroups(ctx context.Context, pool *pgxpool.Pool, schema, subscriber string) (groups []failures.Group, err error) {
-	err = readOnly(ctx, pool, func(tx pgx.Tx) error {
-		sql, err := expandFailed(ctx, tx, schema, newestGroupsSQL)
-		if err != nil {
-			return err
-		}
-		rows, _ := tx.Query(ctx, sql, pgx.QueryExecModeDescribeExec, subscriber, SampleSize, failures.MaxGroups)
-		groups, err = pgx.CollectRows(rows, pgx.RowToStructByPos[failures.Group])
-		return err
-	})
-	return groups, pgtx.WithRemedy(err, schema, pgtx.Grants{"failed_messages": "select"})
+func NewestGroups(ctx context.Context, pool *pgxpool.Pool, schema, subscriber string) ([]failures.Group, error) {
+	return queryFailed(ctx, pool, schema, pgx.RowToStructByPos[failures.Group], newestGroupsSQL, subscriber, SampleSize, failures.MaxGroups)
 }

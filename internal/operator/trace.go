@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/operation/timeline"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/status"
 )
 
 const (
@@ -72,7 +73,7 @@ func (o Operation) Offset(e Entry) string {
 	if d < 2*time.Second {
 		return fmt.Sprintf("+%dms", d.Milliseconds())
 	}
-	return "+" + Span(d)
+	return "+" + status.Span(d)
 }
 
 // ReadTrace finds operations by their ID, an idempotency key, a resource ID, a message ID or a message

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/status"
 )
 
 // RabbitMQ names the queues to check and the management API. AMQP exposes no arguments or policies.
@@ -92,13 +92,13 @@ func (c *checker) queue(ctx context.Context, name string) error {
 	c.checkAckTimeout(q)
 	if expires := milliseconds(q.limit("expires", -1)); expires != unlimited {
 		c.addf(Note, "the broker deletes the queue and its messages after %s without a consumer, which a long pause or outage can cause: "+
-			"remove x-expires, or the policy's expires", operator.Span(expires))
+			"remove x-expires, or the policy's expires", status.Span(expires))
 	}
 	if ttl := milliseconds(q.limit("message-ttl", -1)); ttl != unlimited {
 		c.compareRetention(ttl)
 	} else if c.Keep > 0 && (c.Horizon == 0 || c.Horizon >= c.Keep) {
 		c.addf(Note, "a duplicate that stays in this queue or a dead-letter queue for more than %s takes effect again: "+
-			"a Horizon below that prevents it", operator.Span(c.Keep))
+			"a Horizon below that prevents it", status.Span(c.Keep))
 	}
 	return c.checkDrops(ctx, q, broker.Version)
 }
@@ -128,7 +128,7 @@ func (q queue) drops(version string) (causes []string) {
 		causes = append(causes, fmt.Sprintf("at the delivery limit of %.0f", n))
 	}
 	if ttl := milliseconds(q.limit("message-ttl", -1)); ttl != unlimited {
-		causes = append(causes, "after a TTL of "+operator.Span(ttl))
+		causes = append(causes, "after a TTL of "+status.Span(ttl))
 	}
 	overflow, _ := q.text("overflow")
 	if max(q.limit("max-length", -1), q.limit("max-length-bytes", -1)) >= 0 && !strings.HasPrefix(overflow, "reject-publish") {

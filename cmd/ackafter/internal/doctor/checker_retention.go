@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/retention"
@@ -64,7 +64,7 @@ func (c *checker) retention(ctx context.Context) error {
 	// because it compares Horizon only with the period that is recorded in the database.
 	if c.Keep > 0 && c.Horizon >= c.Keep {
 		c.addf(Problem, "Horizon is %s, but --keep is only %s, so a message whose record is deleted could take effect twice: "+
-			"set Horizon below the retention period", operator.Span(c.Horizon), operator.Span(c.Keep))
+			"set Horizon below the retention period", status.Span(c.Horizon), status.Span(c.Keep))
 	}
 	var periods horizon.Periods
 	err := migrations.CheckFeature(ctx, c.unprepared, c.Schema, migrations.Retention)
@@ -80,7 +80,7 @@ func (c *checker) retention(ctx context.Context) error {
 		return nil
 	}
 	c.Keep = cmp.Or(c.Keep, inForce[0])
-	c.addf(OK, "deduplication records are kept for %s", operator.Span(inForce[0]))
+	c.addf(OK, "deduplication records are kept for %s", status.Span(inForce[0]))
 	return nil
 }
 
@@ -100,9 +100,9 @@ func milliseconds(n float64) time.Duration {
 // compareRetention checks whether the broker keeps messages longer than their deduplication records.
 func (c *checker) compareRetention(broker time.Duration) {
 	retained := "unlimited"
-	keep := operator.Span(c.Keep)
+	keep := status.Span(c.Keep)
 	if broker != unlimited {
-		retained = operator.Span(broker)
+		retained = status.Span(broker)
 	}
 	switch {
 	case c.Keep == 0:
