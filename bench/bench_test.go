@@ -54,7 +54,7 @@ func testHeat(t *testing.T, h heat) {
 	for i, got := range result.Cases {
 		c := h.Cases[i]
 		counted := got.Trips > 0 && got.Statements > 0
-		if got.PerSecond.Value <= 0 || got.Allocs <= 0 || (c.Rate > 0) != (got.P99 > 0) || (!counted && c.Kind != kindApp) {
+		if got.PerSecond.Value <= 0 || got.Allocs <= 0 || (c.Rate > 0) != (got.P99 > 0) || !counted {
 			t.Errorf("%+v", got)
 		}
 	}

@@ -67,6 +67,9 @@ const (
 const (
 	// batchSize is the number of messages in a batch.
 	batchSize = 100
+	// readmeWorkers is Workers in the README's worker, and readmePool is the pool that an app gives it.
+	readmeWorkers = 10
+	readmePool    = 20
 	// The turns of cases with one transaction per message, one round trip per message, and neither.
 	// Each takes about 0.1 to 0.2 s.
 	singleTurn = 100
@@ -108,6 +111,11 @@ func allCases() []benchCase {
 		{Name: "queued-1ms", MaxBatch: batchSize, Handler: styleQueue, RoundTrip: ms, Turn: queuedTurn},
 		{Name: "ordered-1ms", Ordered: true, MaxBatch: batchSize, Handler: styleQueue, RoundTrip: ms, Turn: queuedTurn},
 		{Name: "hot-key-1ms", Ordered: true, HotKey: true, MaxBatch: batchSize, Handler: styleQueue, RoundTrip: ms, Turn: queuedTurn},
+
+		{Name: "readme-1ms", Kind: kindApp, Concurrency: readmeWorkers, RoundTrip: ms, Turn: 4 * singleTurn},
+		{Name: "hand-10-1ms", Kind: kindHand, Concurrency: readmeWorkers, Connections: readmePool, RoundTrip: ms, Turn: 4 * singleTurn},
+		{Name: "river-10-1ms", Kind: kindRiver, Tuned: true, Concurrency: readmeWorkers, Connections: readmePool, RoundTrip: ms, Turn: 10 * singleTurn},
+		{Name: "dbos-10-1ms", Kind: kindDBOS, Concurrency: readmeWorkers, Connections: readmePool, RoundTrip: ms, Turn: 4 * singleTurn},
 
 		{Name: "ordered-1-1ms", Ordered: true, RoundTrip: ms, Turn: singleTurn},
 		{Name: "behind-1-1ms", Stored: true, Ordered: true, HotKey: true, RoundTrip: ms, Turn: singleTurn},

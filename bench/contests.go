@@ -39,8 +39,11 @@ func allContests() []contest {
 			{"maxbatch-100", "watermill", 0}, {"queued", "watermill", 0}, {"batchhandler", "watermill", 0},
 			{"maxbatch-100", "group-ceiling", 0}, {"queued", "queued-ceiling", 0}, {"batchhandler", "queued-ceiling", 0},
 		}},
-		{name: "app", brokers: bothBrokers(), rounds: 60, comparisons: []comparison{
-			{"app-1", "maxbatch-1", 0.9}, {"app-queued", "queued", 0.9},
+		{name: "app", brokers: bothBrokers(), rounds: 60, counts: true, comparisons: []comparison{
+			{"app-1", "maxbatch-1", 0.95}, {"app-queued", "queued", 0.9},
+		}},
+		{name: "readme", brokers: bothBrokers(), rounds: 12, middle: true, counts: true, comparisons: []comparison{
+			{"readme-1ms", "hand-10-1ms", 1.5}, {"readme-1ms", "river-10-1ms", 1}, {"readme-1ms", "dbos-10-1ms", 1},
 		}},
 		{name: "protections", brokers: kafka, rounds: 120, counts: true, background: true, comparisons: []comparison{
 			{"rewind-1", "maxbatch-1", 0.97}, {"rewind-queued", "queued", 0.97},

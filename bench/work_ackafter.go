@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
@@ -77,10 +78,11 @@ func (w *work) runApp(ctx context.Context, b broker) error {
 		return err
 	}
 	cfg := ackafter.Config{Schema: w.Schema, Keep: keep, Logger: quiet()}
-	if w.Case.RoundTrip > 0 || w.Case.Connections > 0 {
+	if w.Case.Connections > 0 {
 		cfg.Pool = w.pool
 	} else {
 		cfg.DatabaseURL = os.Getenv("DATABASE_URL")
+		cfg.ConfigurePool = func(c *pgxpool.Config) { c.ConnConfig.DialFunc = w.wire.wrap(c.ConnConfig.DialFunc) }
 	}
 	app, err := ackafter.Open(ctx, cfg)
 	if err != nil {
