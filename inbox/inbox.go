@@ -33,6 +33,7 @@ type Inbox struct {
 	layoutGuard  layout.Guard
 	checkpoints  *checkpointtable.Table
 	timers       *checkpointtable.Gate
+	types        txguard.TypeCache
 	subscribers  sync.Map // subscriber name to *subscriberState
 	prepares     bool     // prepared statements outlive a transaction
 	canDefer     bool     // queued statements may be sent with the commit, which bypasses tracers
@@ -94,7 +95,11 @@ func prepares(cfg *pgx.ConnConfig) bool {
 }
 
 func (in *Inbox) guardConfig() txguard.Config {
-	return txguard.Config{Pool: in.pool, Schema: in.cfg.Schema, CleanupTimeout: in.cfg.CommitTimeout}
+	cfg := txguard.Config{Pool: in.pool, Schema: in.cfg.Schema, CleanupTimeout: in.cfg.CommitTimeout}
+	if in.prepares {
+		cfg.Types = &in.types
+	}
+	return cfg
 }
 
 // OnNotice is the notice handler for a pool whose server has synchronous standbys:

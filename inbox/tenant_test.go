@@ -2,6 +2,7 @@ package inbox_test
 
 import (
 	"context"
+	"crypto/rand"
 	stdsql "database/sql"
 	"fmt"
 	"testing"
@@ -71,4 +72,51 @@ func TestSchemaPerTenant(t *testing.T) {
 			require.Equal(t, 20, b.Int(t, "select count(*) from %s_1.orders"))
 		})
 	}
+}
+
+// Tenant 0 stores a number with a fraction, which the statement of the others would round.
+func TestTenantsShareStatementsWithTheSameTypes(t *testing.T) {
+	b := newRunnerFixture(t)
+	const tenants = 5
+	schemaOf := func(tenant int) string { return fmt.Sprint(b.Schema, "_", tenant) }
+	for tenant := range tenants {
+		b.MustExec(t, fmt.Sprintf("create schema %[1]s; create table %[1]s.fees (amount numeric)", schemaOf(tenant)))
+		t.Cleanup(func() { b.MustExec(t, "drop schema "+schemaOf(tenant)+" cascade") })
+		if tenant > 0 {
+			b.MustExec(t, "alter table "+schemaOf(tenant)+".fees alter amount type real")
+		}
+	}
+	pool := b.Pool.Config()
+	pool.MaxConns = 1
+	in := b.inboxOn(pool, inbox.Config{})
+	charge := func(tenant int) (prepared int, err error) {
+		_, err = in.Process(t.Context(), "billing", []*consumer.Message{{ID: rand.Text()}}, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+			_, _ = tx.Exec(ctx, "select set_config('search_path', $1, true)", schemaOf(tenant))
+			if _, err := tx.Exec(ctx, "insert into fees values ($1) returning amount", 1234567.89); err != nil {
+				return err
+			}
+			if _, err := tx.Exec(ctx, "insert into fees values ($1)", 1234567.89); err != nil {
+				return err
+			}
+			return tx.QueryRow(ctx, "select count(*) from pg_prepared_statements where statement like '%into' || ' fees%'").Scan(&prepared)
+		})
+		return prepared, err
+	}
+	for tenant := tenants - 1; tenant > 0; tenant-- {
+		prepared, err := charge(tenant)
+		require.NoError(t, err)
+		require.Equal(t, 2, prepared)
+	}
+	_, err := charge(0)
+	require.NoError(t, err)
+	require.Equal(t, 2, b.Int(t, "select count(*) from %s_0.fees where amount = 1234567.89"))
+
+	b.MustExec(t, "alter table %s_1.fees alter amount type numeric")
+	_, err = charge(1)
+	require.ErrorIs(t, err, consumer.ErrContention, "a migration costs no attempt")
+	for _, tenant := range []int{1, 2, 1} {
+		_, err = charge(tenant)
+		require.NoError(t, err)
+	}
+	require.Equal(t, 4, b.Int(t, "select count(*) from %s_1.fees where amount = 1234567.89"))
 }

@@ -24,6 +24,7 @@ type Config struct {
 	Pool           *pgxpool.Pool
 	Schema         string        // default schema for outbox events
 	CleanupTimeout time.Duration // bounds each rollback and each cancellation
+	Types          *TypeCache    // nil unless the pool caches prepared statements
 }
 
 // Conn runs handlers on a pooled connection, and disposes of the connection when a handler
@@ -107,7 +108,7 @@ type Result struct {
 // Run calls handle with a guarded view of the open transaction. It returns an error if handle
 // does or if the transaction must not be committed; see Classify. A panic propagates.
 func (c *Conn) Run(ctx context.Context, a Attempt, handle func(context.Context, pgx.Tx, []*consumer.Message) error) (Result, error) {
-	g := &guard{pg: c.PgConn(), batched: len(a.Messages) > 1, encoder: a.Encoder}
+	g := &guard{pg: c.PgConn(), batched: len(a.Messages) > 1, encoder: a.Encoder, types: c.Types}
 	g.events = eventBuffer{schema: c.Schema, subscriber: a.Subscriber, messages: a.Messages}
 	returned := false
 	defer func() {
@@ -137,6 +138,9 @@ func (c *Conn) check(ctx context.Context, g *guard, err error) error {
 		return errors.Join(busy, err)
 	}
 	last, err := g.outcome(err)
+	if last != nil {
+		g.forgetTypes()
+	}
 	err = c.annotatePoolExhausted(err)
 	if err != nil && g.batched && c.maybeInherited(err) {
 		return err // a retry outside the batch shows whether this is an outage

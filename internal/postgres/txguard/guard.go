@@ -20,7 +20,8 @@ type guard struct {
 
 	pg *pgconn.PgConn // not safe to use while another call is active
 
-	pathComment atomic.Pointer[string] // see forSearchPath
+	path  atomic.Uint64 // a hash of the statement that has set search_path, or zero
+	types *TypeCache    // may be nil
 
 	mu         sync.Mutex
 	ended      bool          // the handler has returned

@@ -51,7 +51,8 @@ func enqueue(tx pgx.Tx, sql string, args []any, oneRow bool) error {
 	if err := t.scope.enter(); err != nil {
 		return err
 	}
-	t.scope.guard.queue(queuedStatement{t.scope.m, t.scope.guard.forSearchPath(sql, args), args, oneRow})
+	sql, _ = t.scope.guard.forSearchPath(sql, args)
+	t.scope.guard.queue(queuedStatement{t.scope.m, sql, args, oneRow})
 	return t.scope.leave(nil)
 }
 

@@ -140,10 +140,16 @@ func (t *handlerTx) Exec(ctx context.Context, sql string, args ...any) (tag pgco
 	if c := changeIn(args); c != nil {
 		sql, args = c.Statement(t.scope.guard.events.schema)
 	}
-	if err := t.scope.inspectSQL(sql, args); err != nil {
+	if err := t.enterWith(ctx, sql, args); err != nil {
 		return tag, err
 	}
-	return t.exec(ctx, t.scope.guard.forSearchPath(sql, args), args...)
+	err = errPanicked
+	defer t.finish(&err)
+	text, describeErr := t.scope.guard.forTypes(ctx, sql, args)
+	if describeErr != nil {
+		return tag, describeErr
+	}
+	return t.conn.Exec(ctx, text, args...)
 }
 
 func (t *handlerTx) exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
@@ -178,7 +184,12 @@ func (t *handlerTx) query(ctx context.Context, sql string, args []any) (pgx.Rows
 	result := errPanicked
 	wasBusy := t.scope.guard.pg.IsBusy()
 	defer t.finish(&result)
-	rows, err := t.conn.Query(ctx, t.scope.guard.forSearchPath(sql, args), args...)
+	text, err := t.scope.guard.forTypes(ctx, sql, args)
+	if err != nil {
+		result = err
+		return failedResults(err).Query()
+	}
+	rows, err := t.conn.Query(ctx, text, args...)
 	if wasBusy || !t.scope.guard.pg.IsBusy() {
 		rows.Close()
 	}
@@ -198,7 +209,12 @@ func (t *handlerTx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResult
 	result := errPanicked
 	wasBusy := t.scope.guard.pg.IsBusy()
 	defer t.finish(&result)
-	results := t.conn.SendBatch(ctx, t.scope.guardCallbacks(t.scope.guard.batchForSearchPath(b)))
+	commented, err := t.scope.guard.batchForTypes(ctx, b)
+	if err != nil {
+		result = err
+		return pgx.FailedBatchResults(b, err)
+	}
+	results := t.conn.SendBatch(ctx, t.scope.guardCallbacks(commented))
 	result = nil
 	if b.Len() > 0 && (wasBusy || !t.scope.guard.pg.IsBusy()) { // not sent; see query
 		_, result = results.Exec() // later calls return the same error
