@@ -133,7 +133,8 @@ func (g *guard) batchForTypes(ctx context.Context, b *pgx.Batch) (_ *pgx.Batch, 
 	commented.QueuedQueries = make([]*pgx.QueuedQuery, len(b.QueuedQueries))
 	for i, q := range b.QueuedQueries {
 		own := *q
-		if own.SQL, err = g.forTypes(ctx, q.SQL, q.Arguments); err != nil {
+		own.SQL, err = g.forTypes(ctx, q.SQL, q.Arguments)
+		if err != nil {
 			return nil, err
 		}
 		commented.QueuedQueries[i] = &own
