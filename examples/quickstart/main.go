@@ -58,7 +58,7 @@ func run(ctx context.Context) error {
 
 	broker := memory.New() // in production: rabbitmq.Queue(os.Getenv("AMQP_URL"), "payments")
 	ids := publishTwice(broker)
-	app.Consume(ackafter.Consumer{Name: "quickstart", Source: broker, Handler: consumer.JSON(book)})
+	app.Consume(ackafter.Consumer{Name: "quickstart", Source: broker, Handler: consumer.JSON(book), Workers: 4})
 	if err := runUntilDrained(ctx, app, broker); err != nil {
 		return err
 	}
