@@ -67,7 +67,7 @@ const (
 const (
 	// batchSize is the number of messages in a batch.
 	batchSize = 100
-	// readmeWorkers is Workers in the README's worker, and readmePool is the pool that an app gives it.
+	// readmeWorkers is Workers in the README's worker, and readmePool is the size to which its pool grows.
 	readmeWorkers = 10
 	readmePool    = 20
 	// The turns of cases with one transaction per message, one round trip per message, and neither.
