@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/checkpoint"
@@ -58,19 +59,25 @@ func (s Store) arguments(partitions []checkpoint.Partition, more ...any) []any {
 
 // Load implements checkpoint.Store.
 func (s Store) Load(ctx context.Context, partitions []checkpoint.Partition) (string, map[checkpoint.Partition]checkpoint.Record, error) {
-	// The outer join returns the server even without a record.
-	sql := `select ` + ServerSQL + `, coalesce(given.n, 0), coalesce(series, 0), coalesce(next_offset, 0),
+	// The outer join returns the server even without a record. This statement runs every second, so it
+	// detects a standby by itself, without the transaction of query.
+	sql := `select pg_catalog.pg_is_in_recovery(), ` + ServerSQL + `, coalesce(given.n, 0), coalesce(series, 0), coalesce(next_offset, 0),
 	extract(epoch from pg_catalog.now() - coalesce(saved_at, 'epoch'))::float8,
 	coalesce(rewind_state, ''), coalesce(rewind_note, ''), coalesce(rewind_from, -1)
 from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality given (group_id, topic, topic_id, partition, n)
 	join ` + Name(s.schema) + ` c on ` + samePartitionSQL + `) on true`
 	var server string
 	records := map[checkpoint.Partition]checkpoint.Record{}
-	err := s.query(ctx, sql, s.arguments(partitions), func(rows pgx.Rows) error {
+	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {
+		var standby bool
 		var n int
 		var seconds float64
 		var r checkpoint.Record
-		_, err := pgx.ForEachRow(rows, []any{&server, &n, &r.Series, &r.Offset, &seconds, &r.State, &r.Note, &r.RewindFrom}, func() error {
+		rows, _ := conn.Query(ctx, sql, s.arguments(partitions)...) // ForEachRow returns the error
+		_, err := pgx.ForEachRow(rows, []any{&standby, &server, &n, &r.Series, &r.Offset, &seconds, &r.State, &r.Note, &r.RewindFrom}, func() error {
+			if standby {
+				return errStandby
+			}
 			r.Age = time.Duration(seconds * float64(time.Second))
 			if n > 0 {
 				records[partitions[n-1]] = r
@@ -79,8 +86,11 @@ from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality 
 		})
 		return err
 	})
-	return server, records, err
+	return server, records, pgtx.WithRemedy(err, s.schema, pgtx.RewindGrants)
 }
+
+// errStandby has the code that makes pgtx.WithConn try another connection.
+var errStandby = &pgconn.PgError{Severity: "ERROR", Code: pgerr.ReadOnlyTransaction, Message: "the server is a standby, whose checkpoints may lag"}
 
 // Open implements checkpoint.Store.
 func (s Store) Open(ctx context.Context, p checkpoint.Partition, log *slog.Logger) (moved bool, err error) {
