@@ -66,6 +66,7 @@ func (in *Inbox) Check(ctx context.Context, p consumer.Plan) error {
 	}
 	if p.KeepOrder {
 		in.stateOf(p.Subscriber).sequence.enable(in.cfg.Schema, p.Subscriber)
+		in.stateOf(p.Subscriber).sweeper.busy.Store(true) // the first poll checks the sequence
 	}
 	return in.dryRun(ctx, p.Subscriber)
 }

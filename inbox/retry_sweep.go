@@ -30,16 +30,18 @@ func (s *retrySession) runMaintenance(ctx context.Context) error {
 	if err := s.flushReleases(ctx); err != nil {
 		return err
 	}
-	// Without a result, a sequence that is behind would go unnoticed. A view has no sequence to check.
-	if err := s.state.sequence.run(ctx, s.conn.Pooled); err != nil && !errors.Is(err, pgx.ErrNoRows) && !pgerr.IsUndefinedOrDenied(err) {
-		return err
+	if s.state.sweeper.busy.Load() {
+		if err := s.state.sequence.run(ctx, s.conn.Pooled); err != nil {
+			return err
+		}
 	}
 	return s.sweep(ctx)
 }
 
 // sweeper is the state of a subscriber's periodic work on failed_messages.
 type sweeper struct {
-	busy atomic.Bool // this process has stored or retried a message since the last scan
+	busy   atomic.Bool // this process has stored or retried a message since the last sweep
+	wanted atomic.Bool // see pollSQL
 
 	mu                 sync.Mutex // held during a sweep
 	next               time.Time
@@ -69,21 +71,21 @@ func (s *retrySession) sweep(ctx context.Context) error {
 	if began.Before(w.next) {
 		return nil
 	}
-	defer func() { w.next = time.Now().Add(sweepInterval + sweepPauseFactor*time.Since(began)) }()
 	if w.busy.Swap(false) || w.busyAt.IsZero() {
 		w.busyAt = began
 	}
 	// A scan passes every dead row that an old snapshot keeps, so it becomes rarer while nothing waits.
 	scans := began.Sub(w.scannedAt) >= min(began.Sub(w.busyAt)/2, maxScanInterval)
+	if !scans && !w.wanted.Load() {
+		return nil
+	}
+	defer func() { w.next = time.Now().Add(sweepInterval + sweepPauseFactor*time.Since(began)) }()
 	return s.inShortTransaction(ctx, func() error {
 		var isTable bool
 		if err := s.conn.Pooled.QueryRow(ctx, isTableSQL, s.in.expand("{failed}")).Scan(&isTable); err != nil {
 			return err
 		}
 		s.state.hasSystemColumns.Store(isTable)
-		if err := s.detectPositions(ctx); err != nil {
-			return err
-		}
 		if scans {
 			if err := s.scan(ctx, w); err != nil {
 				return err
@@ -97,9 +99,6 @@ func (s *retrySession) sweep(ctx context.Context) error {
 // or when it finishes while the later message is being set aside. It then tells the runner what waits.
 func (s *retrySession) scan(ctx context.Context, w *sweeper) error {
 	w.scannedAt = time.Now()
-	s.plan.searching.Lock()
-	s.plan.floor = nil
-	s.plan.searching.Unlock()
 	if _, err := s.conn.Pooled.Exec(ctx, s.expand(sweepSQL), s.subscriber); err != nil || s.request.OnCount == nil {
 		return err
 	}
@@ -110,6 +109,9 @@ func (s *retrySession) scan(ctx context.Context, w *sweeper) error {
 	s.request.OnCount(count)
 	if count > 0 {
 		w.busyAt = w.scannedAt
+		s.plan.searching.Lock()
+		s.plan.floor = nil // one of the rows may be below it
+		s.plan.searching.Unlock()
 	}
 	if !s.request.KeepOrder {
 		return nil
@@ -160,7 +162,8 @@ func (s *retrySession) reportBlocked(ctx context.Context, w *sweeper) error {
 }
 
 // sequenceCheck verifies that failed_messages.sequence still numbers a subscriber's messages in
-// order of arrival. The zero value is disabled. It is safe for concurrent use.
+// order of arrival. It reads all of them, so it runs only at the start, after a message was stored, and
+// before one is retried. The zero value is disabled. It is safe for concurrent use.
 type sequenceCheck struct {
 	mu      sync.Mutex
 	monitor *sequence.Monitor
@@ -179,5 +182,9 @@ func (c *sequenceCheck) run(ctx context.Context, db sequence.DB) error {
 	if c.monitor == nil {
 		return nil
 	}
-	return c.monitor.Check(ctx, db)
+	err := c.monitor.Check(ctx, db)
+	if errors.Is(err, pgx.ErrNoRows) || pgerr.IsUndefinedOrDenied(err) { // a view has no sequence to check
+		return nil
+	}
+	return err
 }

@@ -30,6 +30,11 @@ func (s *retrySession) start(ctx context.Context) error {
 				return s.classifyStoreError(ctx, err)
 			}
 		}
+		if s.plan.size() > 0 {
+			if err := s.state.sequence.run(limited, s.conn.Pooled); err != nil {
+				return s.classifyStoreError(ctx, err)
+			}
+		}
 		if waits, err := s.waitsForReplay(limited); waits || err != nil {
 			return s.classifyStoreError(ctx, err)
 		}
@@ -102,10 +107,11 @@ func (s *retrySession) search(ctx context.Context) error {
 	began := time.Now()
 	var anyDue bool
 	p := pipeline.New()
-	p.Add(s.expand(searchSettingsSQL))
-	p.Add(s.expand(pollSQL), s.subscriber, s.plan.floor).OnRow = func(values [][]byte) {
+	p.Add(s.in.sql.poll, s.subscriber, s.plan.floor, s.in.expand("{failed}")).OnRow = func(values [][]byte) {
 		anyDue = isTrue(values[0])
-		if s.request.More != nil { // only a runner polls often enough to need a floor
+		s.state.hasPositions.Store(isTrue(values[2]))
+		s.state.sweeper.wanted.Store(isTrue(values[3]))
+		if s.request.OnCount != nil { // only a runner polls often enough to need a floor, and its scans reset it
 			s.plan.floor = slices.Clone(values[1])
 		}
 	}
@@ -185,10 +191,12 @@ func (s *retrySession) nextChain() *chain {
 // a COMMIT hidden in their SQL cannot cause a message to be handled again.
 func (s *retrySession) addTake(p *pipeline.Pipeline, b *retryBatch) {
 	p.Add(s.in.sql.beginBatch).OnRow = func(values [][]byte) { b.xid = string(values[0]) }
-	addIndexed(p, func(values [][]byte) {
+	p.Add(useIndexesSQL)
+	p.Add(s.in.sql.take, s.subscriber, b.ids).OnRow = func(values [][]byte) {
 		f, _, err := s.scanMessage(values)
 		b.load(f, err)
-	}, s.in.sql.take, s.subscriber, b.ids)
+	}
+	p.Add(resetIndexesSQL) // for the handler
 	timeout := s.in.cfg.lockTimeoutFor(len(b.ids))
 	if s.layout.Citus {
 		layout.AddLockTimeout(p, timeout)

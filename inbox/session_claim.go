@@ -200,7 +200,7 @@ func (s *session) addPositionRecord(p *pipeline.Pipeline, id string, hash []byte
 // detectPositions turns addPositionLookup on or off, so that other subscribers do not pay for it.
 func (s *session) detectPositions(ctx context.Context) error {
 	var found bool
-	err := s.conn.Pooled.QueryRow(ctx, hasPositionsSQL(s.in.cfg.Schema), pgx.QueryExecModeExec, s.subscriber).Scan(&found)
+	err := s.conn.Pooled.QueryRow(ctx, s.in.expand("select "+hasPositions), pgx.QueryExecModeExec, s.subscriber).Scan(&found)
 	if err == nil {
 		s.state.hasPositions.Store(found)
 	}

@@ -90,9 +90,9 @@ func (s *session) addKeyLookup(p *pipeline.Pipeline, c *claim) {
 			}
 		}
 	case len(keys) == 1:
-		addIndexed(p, c.keys.scan, s.in.sql.storedKey, s.subscriber, keys[0])
+		p.Add(s.in.sql.storedKey, s.subscriber, keys[0]).OnRow = c.keys.scan
 	default:
-		addIndexed(p, c.keys.scan, s.in.sql.storedKeys, s.subscriber, keys)
+		p.Add(s.in.sql.storedKeys, s.subscriber, keys).OnRow = c.keys.scan
 	}
 }
 
@@ -112,14 +112,6 @@ func (k *claimedKeys) scan(values [][]byte) {
 }
 
 func isTrue(value []byte) bool { return len(value) == 1 && value[0] == 1 }
-
-// addIndexed adds a statement on failed_messages with the settings of useIndexesSQL, and then resets
-// them for the handler.
-func addIndexed(p *pipeline.Pipeline, onRow func([][]byte), sql string, params ...any) {
-	p.Add(useIndexesSQL)
-	p.Add(sql, params...).OnRow = onRow
-	p.Add(resetIndexesSQL)
-}
 
 // checkKeysFree returns an error that wraps a *recovery.BusyError if one of ms could overlap a retry.
 // With KeepOrder, the runner starts no message whose key has a stored one.

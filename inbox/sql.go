@@ -48,7 +48,7 @@ func placeholders(cfg Config) *strings.Replacer {
 type statements struct {
 	begin, claim, claimOne, lookup, assertClaimed string
 	storedKey, storedKeys, tryShared              string
-	beginBatch, take                              string
+	poll, beginBatch, take                        string
 }
 
 func newStatements(r *strings.Replacer) statements {
@@ -56,7 +56,7 @@ func newStatements(r *strings.Replacer) statements {
 		begin: r.Replace(beginSQL), claim: r.Replace(claimSQL), claimOne: r.Replace(claimOneSQL),
 		lookup: r.Replace(lookupSQL), assertClaimed: r.Replace(assertClaimedSQL),
 		storedKey: r.Replace(storedKeySQL), storedKeys: r.Replace(storedKeysSQL), tryShared: r.Replace(trySharedSQL),
-		beginBatch: r.Replace(beginBatchSQL), take: r.Replace(takeSQL),
+		poll: r.Replace(pollSQL), beginBatch: r.Replace(beginBatchSQL), take: r.Replace(takeSQL),
 	}
 }
 

@@ -19,6 +19,11 @@ const (
 	resetIndexesSQL = `select pg_catalog.set_config('enable_seqscan', null, true), pg_catalog.set_config('enable_sort', null, true)`
 )
 
+// inIndexOrder has the effect of useIndexesSQL on one query with ORDER BY and LIMIT 1, without a statement
+// of its own. It follows the table, and makes the planner expect so many rows that a sort is never
+// the cheapest plan. The server produces those rows only if the table has a match.
+const inIndexOrder = `, pg_catalog.generate_series(1, 1000) copies`
+
 // behindSQL reports whether the key $2 has a row.
 const behindSQL = `select exists (select from (select $2::bytea) given (k), {failed} where ` + ofKey + `)`
 
@@ -30,7 +35,7 @@ const (
 
 	storedKeyColumns = `select k, draining,
 	case when row_number() over () <= {max key locks} then pg_catalog.pg_try_advisory_xact_lock_shared({lock of k}) end`
-	headOfKey = `lateral (select message_id, reason, ` + draining + ` as draining from {failed} f
+	headOfKey = `lateral (select message_id, reason, ` + draining + ` as draining from {failed} f` + inIndexOrder + `
 		where ` + ofKey + ` order by sequence limit 1) head`
 )
 

@@ -50,10 +50,16 @@ const searchSettingsSQL = useIndexesSQL + `, pg_catalog.set_config('enable_bitma
 // keeps an entry for every finished retry, and a scan without a floor would read them all.
 const dueSince = `subscriber_id = $1::text and next_attempt_at between coalesce($2::timestamptz, '-infinity') and now()`
 
-// pollSQL reports whether any row is due, and returns the next floor. Its margin is for transactions that
-// make a row due and commit later. A row below the floor waits for the next sweep, which resets it.
-const pollSQL = `select first is not null, coalesce(first, now()) - interval '1 minute'
-from (select (select next_attempt_at from {failed} where ` + dueSince + ` order by next_attempt_at limit 1) as first) due`
+// pollSQL is the only statement of an idle poll. Given the floor $2 and the name of the table as $3, it returns:
+//
+//   - Whether any row is due.
+//   - The next floor. Its margin is for transactions that make a row due and commit later. A row below
+//     the floor waits for the next sweep, which resets it.
+//   - The result of hasPositions.
+//   - Whether a sweep may find a fault: a policy that hides rows, or a server that is a standby.
+const pollSQL = `select first is not null, coalesce(first, now()) - interval '1 minute', ` + hasPositions + `,
+	pg_catalog.row_security_active($3::text) or pg_catalog.pg_is_in_recovery()
+from (select (select next_attempt_at from {failed}` + inIndexOrder + ` where ` + dueSince + ` order by next_attempt_at limit 1) as first offset 0) due`
 
 // searchSQL lists chains for searchResult.addRow, the most overdue first. The parameters are:
 //
@@ -125,7 +131,8 @@ select ` + messageColumns + ` from f`
 
 // beginShortSQL also has each statement planned for the table's current size. failed_messages is usually
 // empty, and a plan that was cached then would take quadratic time on a sudden backlog.
-const beginShortSQL = `begin isolation level read committed read write; set local plan_cache_mode = force_custom_plan; ` + searchSettingsSQL
+const beginShortSQL = `begin isolation level read committed read write; ` + searchSettingsSQL + `,
+	pg_catalog.set_config('plan_cache_mode', 'force_custom_plan', true)`
 
 // These conditions select the row $2. With outdated statistics, byID may use an index that reads all rows of
 // the subscriber. Together with useIndexesSQL, the other two can only use the primary key, as in takeSQL.
@@ -179,9 +186,11 @@ const (
 )
 
 // unidentifiedSQL returns the next rows that have no ID and wait for an operator, after the row with the
-// failed_at $2 and the ID $3. The last column is failed_at.
+// failed_at $2 and the ID $3. The last column is failed_at. The subquery saves reading the other rows if
+// there is none, which outdated statistics could cause.
 const unidentifiedSQL = `select ` + messageColumns + `, failed_at from {failed} f
 where subscriber_id = $1::text and reason = 'unidentified' and next_attempt_at is null
+	and (select true from ` + unidentifiedRows + ` order by message_id limit 1)
 	and (failed_at, message_id) > (coalesce($2::timestamptz, '-infinity'), $3::text) and coalesce(octet_length(body), 0) <= 1048576
 order by failed_at, message_id limit 500`
 

@@ -81,14 +81,14 @@ func positionRecord(m *consumer.Message) *consumer.Message {
 	return &consumer.Message{ID: positionID(position), Hash: bodyHash(m)}
 }
 
-// hasPositionsSQL returns SQL that takes (subscriber) and reports whether position records exist or
-// can be inserted by a retry. Including the latter lets every worker learn of them in advance.
-func hasPositionsSQL(schema string) string {
-	exists := func(table, pattern string) string {
-		prefix, _, _ := strings.Cut(pattern, ":%")
-		// The range and the order keep the server on the primary key, whatever its statistics say.
-		return fmt.Sprintf(`(select true from %s where subscriber_id = $1::text and message_id between '%s:' and '%[2]s;'
-	and message_id like '%s' order by message_id limit 1) is true`, pgx.Identifier{schema, table}.Sanitize(), prefix, pattern)
-	}
-	return "select " + exists("processed_messages", positionPrefix+"%") + " or " + exists("failed_messages", unidentifiedPrefix+"%@%")
-}
+// hasPositions is true if position records of the subscriber $1 exist or can be inserted by a retry.
+// Including the latter lets every worker learn of them in advance.
+const hasPositions = `(select true from {processed}` + inIndexOrder + ` where subscriber_id = $1::text
+		and message_id between '` + positionPrefix + `' and rtrim('` + positionPrefix + `', ':') || ';'
+		and message_id like '` + positionPrefix + `%' order by message_id limit 1) is true
+	or (select true from ` + unidentifiedRows + `
+		and message_id like '` + unidentifiedPrefix + `%@%' order by message_id limit 1) is true`
+
+// unidentifiedRows selects the stored messages of the subscriber $1 that have no ID, through the primary key.
+const unidentifiedRows = `{failed}` + inIndexOrder + ` where subscriber_id = $1::text
+		and message_id between '` + unidentifiedPrefix + `' and rtrim('` + unidentifiedPrefix + `', ':') || ';'`

@@ -23,8 +23,10 @@ var retriesMutants = []mutant{
 		"s.request.OnBlocked(ctx, k)", "", "./test/simulation", "BlockedKeyIsLogged"},
 	{"retries: a wrong MessageID runs what a corrected one has released", "consumer/retry_poller_attempt.go",
 		"!ok && f.Error == recovery.Identified", "false && f.Error == recovery.Identified", "./test/simulation", "CorrectedMessageID"},
+	{"retries: a poll and a claim depend on statistics", "inbox/sql_order.go",
+		"generate_series(1, 1000) copies", "generate_series(1, 1) copies", ".", "PagesReadDoNotGrow"},
 	{"retries: an idle poll has no floor", "inbox/retry_take.go",
-		"if s.request.More != nil {", "if false {", "./inbox", "IdlePoll"},
+		"if s.request.OnCount != nil {", "if false {", "./inbox", "IdlePoll"},
 	{"retries: a row is found through any index", "inbox/sql.go",
 		"\"{the row}\", byCTID,", "\"{the row}\", byID,", "./inbox", "SingleRetryReads"},
 }
