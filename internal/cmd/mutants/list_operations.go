@@ -2,7 +2,7 @@ package main
 
 var operationsMutants = []mutant{
 	{"rewind: a checkpoint that the log no longer has is not reported", "internal/checkpoint/start.go",
-		"if retained > to && !strings", "if retained < 0 && !strings", "./brokers/kafka", "TestRewind$/CheckpointIsDeleted"},
+		"if retained == to || strings", "if retained >= to || strings", "./brokers/kafka", "TestRewind$/CheckpointIsDeleted"},
 	{"rewind: a database without checkpoints reads the topic again unasked", "internal/checkpoint/start.go",
 		"return s.first, noCheckpointNote", "return s.first, \"\"", "./brokers/kafka", "TestRewind$/TablesAreMissing"},
 	{"rewind: a gap is not reported", "internal/checkpoint/keeper.go",
