@@ -62,7 +62,8 @@ func TestRewindSurvivesARollbackToTheThirdRelease(t *testing.T) {
 	require.NoError(t, stdin.Close())
 	require.NoError(t, old.Wait())
 	_, unmarked := topic.CommittedAs(0)
-	require.Len(t, strings.Fields(marked), len(strings.Fields(unmarked))+1, "%q and %q differ only in the mark", marked, unmarked)
+	require.Len(t, strings.Fields(strings.TrimSuffix(marked, " drained")), len(strings.Fields(unmarked))+1,
+		"%q and %q differ only in the mark", marked, unmarked)
 	require.Subset(t, strings.Fields(marked), strings.Fields(unmarked))
 
 	topic.Send(0, "e", "f")

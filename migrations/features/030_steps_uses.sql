@@ -26,7 +26,7 @@ comment on column ackafter.step_uses.committed is 'False in the row that precede
 comment on column ackafter.api_idempotency.rolled_back is
 	'Whether the changes of the handler were rolled back. It is recorded for the states pending and failed. Null means unknown.';
 
-insert into ackafter.features (name, version) values ('step_uses', 1);
+insert into ackafter.features (name, version) values ('steps_uses', 1);
 
 ---- create above / drop below ----
 
@@ -34,4 +34,4 @@ insert into ackafter.features (name, version) values ('step_uses', 1);
 
 alter table ackafter.api_idempotency drop column rolled_back;
 drop table ackafter.step_uses;
-delete from ackafter.features where name operator(pg_catalog.=) 'step_uses';
+delete from ackafter.features where name operator(pg_catalog.=) 'steps_uses';
