@@ -244,7 +244,7 @@ type Config[Tx any] struct {
 	StallAfter time.Duration
 
 	// HeartbeatInterval is how often the runner looks for an operator's pause, and thus the longest
-	// delay of one. The runner stores its state as often, but at most every 6 s, and `ackafter status`
+	// delay of one. The runner stores its state as often, or every 6 s while idle, and `ackafter status`
 	// notices a crash 9 s after that is due. Zero or less than 2 s means 2 s.
 	HeartbeatInterval time.Duration
 

@@ -2,7 +2,7 @@
 // have paused. Package workertable is the Store for PostgreSQL, and package status judges the reports.
 //
 // One goroutine per component takes a sample every Interval. It reads the pauses every Config.Interval,
-// and stores a report when one is due or the state has changed. Messages never wait for that goroutine.
+// and stores a report if one is due or anything has happened. Messages never wait for that goroutine.
 // If an exchange fails, the pauses that are in effect stay in effect.
 package heartbeat
 
@@ -20,7 +20,7 @@ import (
 const (
 	// Interval is the time between samples, and by default the longest delay of a pause.
 	Interval = 2 * time.Second
-	// reportInterval is the time between reports. While vacuum is held back, each leaves a row version
+	// reportInterval is the time between the reports of an idle worker. While vacuum is held back, each leaves a row version
 	// that cannot be removed, so slowReportInterval applies.
 	reportInterval     = 6 * time.Second
 	slowReportInterval = 30 * time.Second
@@ -174,7 +174,8 @@ func (h *Heartbeat) tick(ctx context.Context) {
 		return
 	}
 	before := h.pauses
-	h.exchange(ctx, report)
+	active := h.latest.Handled != h.stored.Handled || h.latest.Failed != h.stored.Failed
+	h.exchange(ctx, report || (active && !h.vacuumHeld))
 	if !samePauses(before, h.pauses) { // the operator is waiting for the confirmation
 		h.sample()
 		h.exchange(ctx, true)

@@ -28,20 +28,27 @@ func (s *countingStore) Exchange(_ context.Context, b Beat) (Reply, error) {
 	return Reply{PausesRead: true, VacuumHeld: s.vacuumHeld && b.Expire}, nil
 }
 
-func TestCostOfAnIdleHour(t *testing.T) {
+func TestCostOfAnHour(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		interval           time.Duration
 		vacuumHeld         bool
+		perSample          int64 // messages
 		exchanges, reports int
 	}{
 		"default":               {exchanges: 1800, reports: 600},
-		"slowed by the user":    {interval: time.Minute, exchanges: 60, reports: 60},
-		"under an old snapshot": {vacuumHeld: true, exchanges: 1800, reports: 120},
+		"busy":                  {perSample: 1, exchanges: 1800, reports: 1800},
+		"slowed by the user":    {perSample: 1, interval: time.Minute, exchanges: 60, reports: 60},
+		"under an old snapshot": {vacuumHeld: true, perSample: 1, exchanges: 1800, reports: 120},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			store := &countingStore{t: t, vacuumHeld: c.vacuumHeld}
-			h := Start(t.Context(), Config{Sample: func() Sample { return Sample{} }, Interval: c.interval, StopTimeout: time.Second, Logger: slog.Default()})
+			var latest Sample
+			sample := func() Sample {
+				latest.Handled += c.perSample
+				return latest
+			}
+			h := Start(t.Context(), Config{Sample: sample, Interval: c.interval, StopTimeout: time.Second, Logger: slog.Default()})
 			h.Use(store)
 			h.ReadPauses(t.Context())
 			time.Sleep(time.Hour)

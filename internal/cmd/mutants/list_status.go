@@ -28,7 +28,7 @@ var statusMutants = []mutant{
 	{"status: the empty pages of workers are read", "internal/status/read.go",
 		"set local enable_seqscan = off", "set local enable_indexscan = off; set local enable_bitmapscan = off", "./internal/status", "TestOldSnapshot"},
 	{"heartbeats: an old snapshot does not slow them", "internal/heartbeat/heartbeat.go",
-		"h.vacuumHeld = reply.VacuumHeld", "h.vacuumHeld = false", "./internal/heartbeat", "TestCostOfAnIdleHour"},
+		"h.vacuumHeld = reply.VacuumHeld", "h.vacuumHeld = false", "./internal/heartbeat", "TestCostOfAnHour"},
 	{"logs: repeated lines are not sampled", "internal/logsample/logsample.go",
 		"if used > burst*interval {", "if used < 0 {", "./internal/logsample", "TestRepeatedLines"},
 	{"cli: status exits with 0 despite a problem", "cmd/ackafter/status.go",

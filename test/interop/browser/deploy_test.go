@@ -89,7 +89,7 @@ func resolveBadDeploy(t *testing.T, b *tab, v viewport) {
 	b.requireText("[role=status]", "Queued for retry: 90")
 	service.AwaitBooked("billing", 120)
 	service.Await(0, "select count(*) from %s.failed_messages")
-	b.open(b.home + "/overview?refresh=off")
-	b.requireText("#headline", "Nothing needs attention")
+	b.open(b.home + "/overview")
+	b.MustElementR("#headline", "Nothing needs attention") // after the workers' next report
 	look("healthy")
 }
