@@ -172,7 +172,7 @@ type Config struct {
 	RequestTimeout time.Duration
 	// CloseTimeout limits leaving the group and closing the connections at the end of Run. A member
 	// that cannot leave in time keeps its partitions until SessionTimeout. It does not include the
-	// final commit or a commit already in flight, which each take up to about RequestTimeout.
+	// final commit or a commit already in flight, which together take up to about three times RequestTimeout.
 	// Zero means 5 seconds.
 	CloseTimeout time.Duration
 	// Backoff is the delay before a failed request is retried. Zero means 100 milliseconds to

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -82,7 +80,7 @@ func TestDatabase(t *testing.T) {
 	require.Regexp(t, "(?s)problem commits.*problem rights: outbox-dispatcher.*problem rights: outbox-writer", report(t, d))
 }
 
-func TestDocumentedGrantsPassCheck(t *testing.T) {
+func TestPrintedGrantsOfOneRolePassCheck(t *testing.T) {
 	d, db := deployment(t)
 	db.MustExec(t, "create role %s; grant usage on schema %s to %s")
 	t.Cleanup(func() { db.MustExec(t, "drop owned by %s; drop role %s") })
@@ -92,12 +90,7 @@ func TestDocumentedGrantsPassCheck(t *testing.T) {
 		db.MustExec(t, "revoke all on all tables in schema %s from %s")
 		require.Contains(t, report(t, d), "problem rights: "+name+": grant")
 
-		page, role, _ := strings.Cut(name, "-")
-		text, err := os.ReadFile("../../../../docs/" + page + ".md")
-		require.NoError(t, err)
-		for _, m := range regexp.MustCompile(`(?m)^(grant .* to )`+role+`;`).FindAllStringSubmatch(string(text), -1) {
-			db.MustExec(t, strings.ReplaceAll(m[1], "ackafter", "%s")+"%s")
-		}
+		db.MustExec(t, strings.Join(d.Grants(db.Schema), "\n"))
 		require.NotRegexp(t, anyProblem, report(t, d))
 	}
 }
