@@ -30,11 +30,6 @@ func (s *retrySession) start(ctx context.Context) error {
 				return s.classifyStoreError(ctx, err)
 			}
 		}
-		if s.plan.size() > 0 {
-			if err := s.state.sequence.run(limited, s.conn.Pooled); err != nil {
-				return s.classifyStoreError(ctx, err)
-			}
-		}
 		if waits, err := s.waitsForReplay(limited); waits || err != nil {
 			return s.classifyStoreError(ctx, err)
 		}
@@ -67,9 +62,13 @@ func (s *retrySession) prepare(ctx context.Context) error {
 }
 
 // waitsForReplay reports whether retries are due, but must not run ahead of the replay after a restore.
+// It returns an error if a restore has left the sequence behind, because their order is then unknown.
 func (s *retrySession) waitsForReplay(ctx context.Context) (bool, error) {
 	if s.plan.size() == 0 {
 		return false, nil
+	}
+	if err := s.state.sequence.run(ctx, s.conn.Pooled); err != nil {
+		return false, err
 	}
 	open, err := s.in.timers.RetriesMayRun(ctx, s.conn.Pooled, cmp.Or(s.request.Logger, slog.Default()))
 	return !open, err
