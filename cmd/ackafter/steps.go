@@ -52,7 +52,8 @@ func resolveStep(ctx context.Context, c *invocation) error {
 	})
 	var busy interface{ RetryAfter() time.Duration }
 	if errors.As(err, &busy) {
-		return fmt.Errorf("%w: check the provider again in %s, and then repeat this command", err, service.Span(busy.RetryAfter()+time.Second))
+		return fmt.Errorf("%w: check the provider again in %s, and then repeat this command; "+
+			"if retries keep repeating the call, pause the subscriber first", err, service.Span(busy.RetryAfter()+time.Second))
 	}
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 func Outbox(ctx context.Context, pool *pgxpool.Pool, schema string) (Report, error) {
 	r := Report{
 		Title: "Unpublished events", None: "Every event is published.",
-		Advice: "If the oldest event keeps aging, no dispatcher is running or the broker is unavailable. " +
+		Advice: "If the oldest event keeps aging, no dispatcher is running, the broker is unavailable, or a local consumer is paused. " +
 			"Events that are retried or require action are listed as failed messages of the subscriber shown: retry, edit or discard them there.",
 		Columns: []string{"topic", "waiting", "retrying", "refused", "oldest", "subscriber", "scheduled"},
 	}
