@@ -22,8 +22,6 @@ type Row struct {
 	Subscriber string
 	Partition  Partition
 	Record
-	// Stale reports that the record was last compared with Kafka on another server.
-	Stale bool
 	// ComparedFor is the time since the first comparison on this server, or zero if there was none.
 	ComparedFor time.Duration
 	// HasGap reports that the group has skipped offsets about which no operator has decided.
@@ -36,6 +34,8 @@ type Hold struct {
 	// State is that of a rewind, Waiting if there is such a one. It is empty if the checkpoints
 	// have not been compared on this server yet.
 	State State
+	// Gap reports that the decision to wait for is about a gap.
+	Gap bool
 	// Restored reports that the database is known to be a copy, so that the wait has no bound.
 	Restored bool
 }
@@ -61,7 +61,11 @@ func holdOf(rows []Row, waited time.Duration) (hold Hold, ok bool) {
 	var stale, moved bool
 	var comparedFor time.Duration
 	for _, r := range rows {
-		if r.State != "" && hold.State != Waiting {
+		switch {
+		case r.State == "", hold.State == Waiting:
+		case r.State == Started && r.RewindFrom == OpenEnd:
+			hold = Hold{State: Waiting, Gap: true, Restored: true}
+		default:
 			hold = Hold{State: r.State, Restored: true}
 		}
 		if r.Stale && r.Age < abandonedAfter {

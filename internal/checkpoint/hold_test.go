@@ -9,9 +9,9 @@ import (
 
 func TestHolds(t *testing.T) {
 	t.Parallel()
-	restarted := Row{Stale: true}
-	moved := Row{Stale: true, Record: Record{Moved: true}}
-	abandoned := Row{Stale: true, Record: Record{Moved: true, Age: abandonedAfter}}
+	restarted := Row{Record: Record{Stale: true}}
+	moved := Row{Record: Record{Stale: true, Moved: true}}
+	abandoned := Row{Record: Record{Stale: true, Moved: true, Age: abandonedAfter}}
 	started := Row{ComparedFor: time.Hour, Record: Record{State: Started}}
 	waiting := Row{Record: Record{State: Waiting}}
 	for name, c := range map[string]struct {
@@ -22,6 +22,7 @@ func TestHolds(t *testing.T) {
 		"no Kafka":                                 {},
 		"compared on this server":                  {rows: []Row{{ComparedFor: time.Second}}},
 		"a gap":                                    {rows: []Row{{ComparedFor: time.Second, HasGap: true}}},
+		"a gap after a restore":                    {rows: []Row{{Record: Record{State: Started, RewindFrom: OpenEnd}}}, want: []Hold{{State: Waiting, Gap: true, Restored: true}}},
 		"a restart":                                {rows: []Row{restarted}, want: []Hold{{}}},
 		"a restart, and Kafka is unavailable":      {rows: []Row{restarted}, waited: comparisonWait},
 		"a restore, and Kafka is unavailable":      {rows: []Row{moved}, waited: time.Hour, want: []Hold{{Restored: true}}},

@@ -89,7 +89,8 @@ func (k *Keeper) reportGap(ctx context.Context, t *Tracker) error {
 		return err
 	}
 	k.guard.Logger.WarnContext(ctx, "the group's offset is beyond the checkpoint, so the database may lack the effects of the messages in between",
-		"ackafter.stream", t.partition.String(), "error", note+": run `"+ConfirmCommand+" --gaps` to read them, or `ackafter rewinds skip --gaps` to accept that")
+		"ackafter.stream", t.partition.String(), "error", note+": run `"+ConfirmCommand+" --subscriber NAME --gaps --yes` to read them, "+
+			"or `ackafter rewinds skip` with the same flags to accept that")
 	return nil
 }
 
@@ -98,9 +99,17 @@ func (k *Keeper) add(t *Tracker) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.trackers[t] = struct{}{}
-	ends := replay.Ends{} // a copy, because handlers read the previous one
+	k.setReplayEnd(t.partition, t.stored.RewindFrom)
+}
+
+// setReplayEnd replaces the map, because handlers read the previous one. The caller holds k.mu.
+func (k *Keeper) setReplayEnd(p Partition, end int64) {
+	if current, known := k.replayEnds[p.String()]; known && current == end {
+		return
+	}
+	ends := replay.Ends{}
 	maps.Copy(ends, k.replayEnds)
-	ends[t.partition.String()] = t.stored.RewindFrom
+	ends[p.String()] = end
 	k.replayEnds = ends
 }
 
@@ -160,10 +169,14 @@ func (k *Keeper) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	for p, want := range expected {
-		if got := records[p]; got.Series != want.Series || got.Offset < want.Offset {
+		got := records[p]
+		if got.Series != want.Series || got.Offset < want.Offset {
 			return ErrChanged
 		}
+		k.setReplayEnd(p, got.RewindFrom) // an operator may have accepted a gap
 	}
 	return nil
 }

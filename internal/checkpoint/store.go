@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"strconv"
 	"time"
 )
@@ -28,9 +29,9 @@ type Store interface {
 	Check(ctx context.Context) error
 	// Load returns the server, which must be writable, and the records that exist for partitions.
 	Load(ctx context.Context, partitions []Partition) (server string, records map[Partition]Record, err error)
-	// Open adds a record without a series, unless p has a record, and returns Record.Moved. It fails
+	// Open adds a record without a series, unless p has a record, and returns Record.Stale and Moved. It fails
 	// while the store is being restored. If the store cannot keep comparisons and gaps, Open logs that once.
-	Open(ctx context.Context, p Partition, log *slog.Logger) (moved bool, err error)
+	Open(ctx context.Context, p Partition, log *slog.Logger) (stale, moved bool, err error)
 	// SetCompared records that the checkpoint of p has been compared with Kafka on server.
 	SetCompared(ctx context.Context, server string, p Partition) error
 	// AddGap records that the group was moved past the offsets from first to before end, and adds note
@@ -60,10 +61,16 @@ type Record struct {
 	// ended, it is the first offset that cannot have run before the restore. It is negative if there was none.
 	RewindFrom int64
 
+	// Stale reports that the record was last compared with Kafka on another server, or before a restart.
+	Stale bool
 	// Moved reports that the record was last compared in a database from which this one was copied, by a
 	// restore or by asynchronous replication. A restart does not count.
 	Moved bool
 }
+
+// OpenEnd is Record.RewindFrom while a gap that followed a restore awaits an operator's decision. The
+// skipped messages may cancel any timer, and a producer may send them again at any offset. It is stored.
+const OpenEnd int64 = math.MaxInt64
 
 // Update advances the checkpoint of a partition. The record must belong to the series Replaces or
 // Series, and have at least the offset Previous. Within a series, the offset never decreases.

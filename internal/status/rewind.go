@@ -59,6 +59,9 @@ func holdFinding(hold checkpoint.Hold) Finding {
 	f := Finding{Level: Warning, Code: TimersWaiting, Subscriber: hold.Subscriber, Text: "all scheduled events and delayed retries wait until "}
 	release := fmt.Sprintf("If the subscriber no longer runs, use `ackafter rewinds release --subscriber %q --yes`.", hold.Subscriber)
 	switch {
+	case hold.Gap:
+		f.Text += "an operator has decided about the offsets that it has skipped after a restore"
+		f.Advice = decisionAdvice(hold.Subscriber, " --gaps")
 	case hold.State == checkpoint.Waiting:
 		f.Text += "an operator has decided about its rewind"
 		f.Advice = decisionAdvice(hold.Subscriber, "")

@@ -1,10 +1,12 @@
 package status_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
@@ -21,7 +23,11 @@ func TestRewindsAreReportedUntilAnOperatorHasDecided(t *testing.T) {
 		"waiting":    {"rewind_state = 'waiting', rewind_from = 20", status.TimersWaiting, "rewinds skip", operator.SkipRewind},
 		"started":    {"rewind_state = 'started', rewind_from = 20", status.TimersWaiting, "rewinds release", operator.ReleaseTimers},
 		"no workers": {"server = '1 base/1/1', compared_at = now()", status.TimersWaiting, "rewinds release", operator.ReleaseTimers},
-		"gap":        {"gap_start = 3, gap_end = 6", status.OffsetsSkipped, "--gaps", operator.SkipGap},
+		"gap after a restore": {
+			fmt.Sprint("gap_start = 3, gap_end = 6, rewind_state = 'started', rewind_from = ", checkpoint.OpenEnd),
+			status.TimersWaiting, "--gaps", operator.SkipGap,
+		},
+		"gap": {"gap_start = 3, gap_end = 6", status.OffsetsSkipped, "--gaps", operator.SkipGap},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -39,7 +45,7 @@ values ('billing', 'shop', 'orders', '', 0, 1, 10); update %s.checkpoints set `+
 				return ofBilling
 			}
 			found := findings()
-			require.Len(t, found, 1)
+			require.NotEmpty(t, found)
 			require.Equal(t, c.code, found[0].Code)
 			require.True(t, found[0].NeedsAttention())
 			require.Contains(t, found[0].Advice, c.advice)

@@ -15,6 +15,8 @@ var operationsMutants = []mutant{
 		"log); !open {", "log); !open && err != nil {", "./brokers/kafka", "TestRewindOfAnApp"},
 	{"rewind: a repeated event blocks its key downstream", "consumer/replay.go",
 		"	m.Key = nil\n", "", "./brokers/kafka", "TestRewindOfAnApp"},
+	{"rewind: timers run while a gap after a restore is undecided", "internal/checkpoint/start.go",
+		"first < end && record.Stale:", "first < end && false:", "./brokers/kafka", "TestRewind$/GapIsReadOnRequest"},
 	{"rewind: a mark that an offset reset has kept is trusted", "internal/checkpoint/start.go",
 		"if !ok || m.offset != a.Committed {", "if !ok {", "./brokers/kafka", "TestRewind$/OperatorReset"},
 	{"rewind: a renamed subscriber reads the topic again", "internal/checkpoint/start.go",
