@@ -16,7 +16,7 @@ var operationsMutants = []mutant{
 	{"rewind: a repeated event blocks its key downstream", "consumer/replay.go",
 		"	m.Key = nil\n", "", "./brokers/kafka", "TestRewindOfAnApp"},
 	{"rewind: timers run while a gap after a restore is undecided", "internal/checkpoint/start.go",
-		"first < end && record.Stale:", "first < end && false:", "./brokers/kafka", "TestRewind$/GapIsReadOnRequest"},
+		"t.gap(); first < end {", "t.gap(); first < end && false {", "./brokers/kafka", "TestRewind$/GapIsReadOnRequest"},
 	{"rewind: a mark that an offset reset has kept is trusted", "internal/checkpoint/start.go",
 		"if !ok || m.offset != a.Committed {", "if !ok {", "./brokers/kafka", "TestRewind$/OperatorReset"},
 	{"rewind: a renamed subscriber reads the topic again", "internal/checkpoint/start.go",

@@ -93,27 +93,27 @@ from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality 
 var errStandby = &pgconn.PgError{Severity: "ERROR", Code: pgerr.ReadOnlyTransaction, Message: "the server is a standby, whose checkpoints may lag"}
 
 // Open implements checkpoint.Store.
-func (s Store) Open(ctx context.Context, p checkpoint.Partition, log *slog.Logger) (stale, moved bool, err error) {
+func (s Store) Open(ctx context.Context, p checkpoint.Partition, log *slog.Logger) (moved bool, err error) {
 	sql := `insert into ` + Name(s.schema) + ` (subscriber_id, group_id, topic, topic_id, partition)
 values ($1::text, $2::text, $3::text, $4::text, $5::int4) on conflict (subscriber_id, group_id, topic, topic_id, partition) do nothing`
 	err = s.query(ctx, sql, []any{s.Subscriber, p.Group, p.Topic, p.TopicID, p.Number}, ignoreRows)
 	if pgerr.Is(err, pgerr.InvalidColumnReference) { // pg_restore adds keys after all rows
-		return false, false, fmt.Errorf("the table checkpoints has no primary key: wait for the restore to finish, or repeat one that has failed: %w", err)
+		return false, fmt.Errorf("the table checkpoints has no primary key: wait for the restore to finish, or repeat one that has failed: %w", err)
 	}
 	if err != nil {
-		return false, false, err
+		return false, err
 	}
 	if _, err := s.replays.On(ctx, s.pool, log); err != nil {
-		return false, false, err
+		return false, err
 	}
-	sql = `select ` + StaleSQL + `, ` + movedSQL + `
+	sql = `select ` + movedSQL + `
 from ` + Name(s.schema) + ` c, unnest(` + partitionArraysSQL + `) given (group_id, topic, topic_id, partition)
 where ` + samePartitionSQL
 	err = s.queryOptional(ctx, sql, s.arguments([]checkpoint.Partition{p}), func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{&stale, &moved}, func() error { return nil })
+		_, err := pgx.ForEachRow(rows, []any{&moved}, func() error { return nil })
 		return err
 	})
-	return stale, moved, err
+	return moved, err
 }
 
 // SetCompared implements checkpoint.Store. It writes only if the server has changed.
