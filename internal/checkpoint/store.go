@@ -61,8 +61,8 @@ type Record struct {
 	// ended, it is the first offset that cannot have run before the restore. It is negative if there was none.
 	RewindFrom int64
 
-	// Moved reports that the record was last compared in a database from which this one was copied, by a
-	// restore or by asynchronous replication. A restart does not count.
+	// Moved reports that the partition, under any topic ID, was last compared in a database from which this
+	// one was copied, by a restore or by asynchronous replication. A restart does not count.
 	Moved bool
 }
 

@@ -65,11 +65,12 @@ func (t *Tracker) prepare(offset int64) (m mark, u Update, needed bool) {
 	return m, u, offset > t.stored.Offset || endsReplay
 }
 
-// gap returns the offsets between the checkpoint and a series that is about to replace it.
+// gap returns the offsets between the checkpoint and a series that is about to replace it. Without a
+// checkpoint there is a gap only after a restore, and it begins with the log.
 func (t *Tracker) gap() (first, end int64) {
 	t.keeper.mu.Lock()
 	defer t.keeper.mu.Unlock()
-	if t.stored.Series == 0 || t.seriesIsStored() {
+	if t.seriesIsStored() || (t.stored.Series == 0 && t.stored.RewindFrom != OpenEnd) {
 		return 0, 0
 	}
 	return t.stored.Offset, t.series.first

@@ -106,13 +106,26 @@ values ($1::text, $2::text, $3::text, $4::text, $5::int4) on conflict (subscribe
 	if _, err := s.replays.On(ctx, s.pool, log); err != nil {
 		return false, err
 	}
-	sql = `select ` + movedSQL + `
-from ` + Name(s.schema) + ` c, unnest(` + partitionArraysSQL + `) given (group_id, topic, topic_id, partition)
-where ` + samePartitionSQL
-	err = s.queryOptional(ctx, sql, s.arguments([]checkpoint.Partition{p}), func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{&moved}, func() error { return nil })
-		return err
-	})
+	return s.moved(ctx, p)
+}
+
+// moved computes checkpoint.Record.Moved. It reads the partition's latest row, because a mirror of the
+// topic in another region has another ID.
+func (s Store) moved(ctx context.Context, p checkpoint.Partition) (moved bool, err error) {
+	sql := `select ` + movedSQL + `, ` + StaleSQL + ` and not ` + wasRunningSQL + `
+from ` + Name(s.schema) + ` c
+where (c.subscriber_id, c.topic, c.partition) = ($2::text, $3::text, $4::int4)
+order by greatest(c.saved_at, c.compared_at) desc nulls last limit 1`
+	var startedSince bool
+	err = s.queryOptional(ctx, sql, []any{Name(s.schema), s.Subscriber, p.Topic, p.Number}, scanInto(&moved, &startedSince))
+	if err != nil || moved || !startedSince {
+		return moved, err
+	}
+	// Point-in-time recovery sets this time, and crash recovery does not. Some managed services reject the function.
+	err = s.query(ctx, `select pg_catalog.pg_last_xact_replay_timestamp() is not null`, nil, scanInto(&moved))
+	if pgerr.Code(err) != "" && !pgerr.IsTransient(err) {
+		return false, nil
+	}
 	return moved, err
 }
 
@@ -193,6 +206,14 @@ select true from changed`
 }
 
 func ignoreRows(pgx.Rows) error { return nil }
+
+// scanInto returns a reader for a result with at most one row.
+func scanInto(values ...any) func(pgx.Rows) error {
+	return func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, values, func() error { return nil })
+		return err
+	}
+}
 
 // expectRows returns a reader that reports checkpoint.ErrChanged unless the result has n rows.
 func expectRows(n int) func(pgx.Rows) error {

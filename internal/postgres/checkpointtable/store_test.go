@@ -1,0 +1,60 @@
+package checkpointtable_test
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/ackafter/ackafter/internal/checkpoint"
+	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
+)
+
+func TestMain(m *testing.M) {
+	testmain.Need("DATABASE_URL")
+	goleak.VerifyTestMain(m)
+}
+
+// A copy that starts after the last write and replays the log is what point-in-time recovery produces.
+func TestMovedTellsRecoveryOfACopyFromCrashRecovery(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	pair, err := servers.StartReplicatedPostgreSQL(ctx, t.TempDir())
+	servers.Require(t, err)
+	t.Cleanup(func() { require.NoError(t, pair.Close()) })
+	db := pgtest.On(t, pair.Primary.URL())
+	orders := checkpoint.Partition{Group: "shop", Topic: "orders"}
+	open := func(server *servers.PostgreSQL) (checkpointtable.Store, bool) {
+		pool, err := pgxpool.New(ctx, server.URL())
+		require.NoError(t, err)
+		t.Cleanup(pool.Close)
+		store := checkpointtable.Store{Table: checkpointtable.New(pool, db.Schema), Subscriber: "billing"}
+		moved, err := store.Open(ctx, orders, slog.New(slog.DiscardHandler))
+		require.NoError(t, err)
+		return store, moved
+	}
+
+	store, moved := open(pair.Primary)
+	require.False(t, moved, "a new partition")
+	server, _, err := store.Load(ctx, nil)
+	require.NoError(t, err)
+	require.NoError(t, store.SetCompared(ctx, server, orders))
+	require.NoError(t, pair.StopReplication(ctx))
+
+	require.NoError(t, pair.Primary.Kill(ctx))
+	require.NoError(t, pair.Primary.Start(ctx))
+	db.Pool.Reset()
+	_, moved = open(pair.Primary)
+	require.False(t, moved, "after a crash")
+
+	require.NoError(t, pair.Standby.Kill(ctx))
+	require.NoError(t, pair.Standby.Start(ctx))
+	require.NoError(t, pair.Standby.Promote(ctx))
+	_, moved = open(pair.Standby)
+	require.True(t, moved, "after the recovery of a copy")
+}
