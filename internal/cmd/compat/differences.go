@@ -11,13 +11,13 @@ type difference struct {
 	versions []string
 	pkg      string
 	test     string
-	hangs    bool // it would wait forever for the old result, so it is not run
+	hangs    bool // it would only wait for the old result, so it is not run
 }
 
 type differences []difference
 
 // parseDifferences reads paragraphs. Each begins with lines of the form "VERSION,VERSION PACKAGE TEST",
-// and ends with the reason, which is indented. The word "hangs" may follow a top-level test.
+// and ends with the reason, which is indented. The word "hangs" may follow the test.
 func parseDifferences(text string) (differences, error) {
 	var all differences
 	unexplained := 0 // the line of a difference whose reason has not been read

@@ -18,6 +18,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 )
 
 const differencesFile = "test/compat/differences.txt"
@@ -37,6 +38,7 @@ type selection struct {
 	version  string
 	tests    string   // a pattern for go test -run
 	packages []string // directories, relative to the root of the repository
+	verbose  bool
 }
 
 func (s selection) includes(dir string) bool {
@@ -47,6 +49,7 @@ func main() {
 	var only selection
 	flag.StringVar(&only.version, "release", "", "test only this `version`, such as 0.3.0")
 	flag.StringVar(&only.tests, "run", "", "run only the tests that match this `pattern`")
+	flag.BoolVar(&only.verbose, "v", false, "also print the output of the expected failures")
 	flag.Parse()
 	only.packages = flag.Args()
 
@@ -112,15 +115,17 @@ func testRelease(ctx context.Context, r release, only selection, expected differ
 			continue
 		}
 		failing, hanging := expected.of(r.version, pkg)
-		s := suite{module: dir, pkg: pkg, tests: only.tests, expected: failing, hanging: hanging}
+		s := suite{module: dir, pkg: pkg, tests: only.tests, expected: failing, hanging: hanging, verbose: only.verbose}
+		began := time.Now()
 		summary, err := s.run(ctx)
+		took := time.Since(began).Round(time.Second)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 		if err != nil {
-			fmt.Printf("FAIL  %s %s: %v\n", r.version, pkg, err)
+			fmt.Printf("FAIL  %s %s (%v): %v\n", r.version, pkg, took, err)
 		} else {
-			fmt.Printf("ok    %s %s: %s\n", r.version, pkg, summary)
+			fmt.Printf("ok    %s %s (%v): %s\n", r.version, pkg, took, summary)
 		}
 		passed = append(passed, err == nil)
 	}

@@ -41,3 +41,9 @@ TestMisspelled is listed as a difference, but did not fail
 the tests did not finish:
 `)
 }
+
+func TestHangingSubtestIsSkippedWithoutItsSiblings(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, `^TestA$|^TestB$/^\[1_1\]$`, exactPattern([]string{"TestA", "TestB/[1_1]"}))
+	require.Empty(t, exactPattern(nil), "an empty pattern skips nothing")
+}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -20,6 +21,7 @@ type suite struct {
 	tests    string   // a pattern for go test -run
 	expected []string // the tests that must fail
 	hanging  []string // the tests that must not run
+	verbose  bool     // print the output of every failure, also of an expected one
 }
 
 // run returns a summary, or an error with the output of each test that had an unexpected result.
@@ -28,6 +30,11 @@ func (s suite) run(ctx context.Context) (string, error) {
 		return "", err
 	}
 	r := s.execute(ctx, s.tests)
+	if s.verbose {
+		for _, test := range r.with("fail") {
+			fmt.Print(r.output[test])
+		}
+	}
 	// A released test cannot be corrected if it depends on timing, so a failed one gets a second run.
 	repeated := r.unexpected(s.expected)
 	if r.finished && len(repeated) > 0 {
@@ -69,6 +76,16 @@ func topLevelPattern(tests []string) string {
 		names = append(names, name)
 	}
 	return "^(" + strings.Join(slices.Compact(names), "|") + ")$"
+}
+
+// exactPattern matches the named tests or subtests, but not their parents. go test splits a pattern at
+// "|" before it splits at "/".
+func exactPattern(tests []string) string {
+	var patterns []string
+	for _, test := range tests {
+		patterns = append(patterns, "^"+strings.ReplaceAll(regexp.QuoteMeta(test), "/", "$/^")+"$")
+	}
+	return strings.Join(patterns, "|")
 }
 
 func (s suite) program() string { return filepath.Join(s.module, "released.test") }
@@ -125,7 +142,7 @@ func (s suite) writeOverlay(library string) (string, error) {
 
 func (s suite) execute(ctx context.Context, tests string) results {
 	cmd := s.goCommand(ctx, "tool", "test2json", s.program(), "-test.v=test2json", "-test.timeout=20m", "-test.parallel=4",
-		"-test.run="+tests, "-test.skip="+topLevelPattern(s.hanging))
+		"-test.run="+tests, "-test.skip="+exactPattern(s.hanging))
 	events, _ := cmd.CombinedOutput() // the events say more than the exit status
 	return parseResults(events)
 }
