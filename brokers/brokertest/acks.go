@@ -28,8 +28,7 @@ func testUnackedAfterDisconnect(t *testing.T, h Harness) {
 	h.publish(t, numbered(5)...)
 	w := start(t, h)
 	first := w.take(5)
-	h.disconnect(t)
-	await(t, first[0].ended, "the context of serve must end when its stream is lost, see consumer.Stream")
+	h.disconnect(t, first[0].ended)
 	again := w.take(5)
 	requireRedelivered(t, h, first, again)
 	if _, err := first[0].stream.Next(t.Context(), 1); err == nil {
@@ -73,9 +72,7 @@ func testAcked(t *testing.T, h Harness) {
 		t.Fatalf("Stream.Ack must accept each message once, in any order and from any goroutine: %v", err)
 	}
 	w.stop()
-	if came := drainBacklog(t, h); len(came) > 0 {
-		t.Errorf("an acknowledged message must not be delivered again: got %q", came)
-	}
+	requireNothingLeft(t, h, "an acknowledged message must not be delivered again")
 }
 
 func testAckGap(t *testing.T, h Harness) {
@@ -144,14 +141,12 @@ func testLateAck(t *testing.T, h Harness) {
 	h.publish(t, numbered(4)...)
 	w := start(t, h)
 	old := w.take(4)
-	h.disconnect(t)
+	h.disconnect(t, old[0].ended)
 	current := w.take(4)
 	for _, d := range old {
-		ctx, cancel := withTimeout(t)
-		if err := d.stream.Ack(ctx, d.Message); err == nil {
+		if err := d.stream.Ack(bounded(t), d.Message); err == nil {
 			t.Errorf("Stream.Ack must return an error once the stream has ended, see consumer.Stream: %s", d.Position)
 		}
-		cancel()
 	}
 	ack(t, current[0])
 	w.stop()
@@ -162,28 +157,19 @@ func testLateAck(t *testing.T, h Harness) {
 
 func testAckWhileStopping(t *testing.T, h Harness) {
 	begun := make(chan delivery)
-	h.publish(t, numbered(1)...)
-	w := startWith(t, h, func(ctx context.Context, s consumer.Stream) error {
-		ms, err := s.Next(ctx, 1)
-		if err != nil {
-			return checkNextError(ctx, s, err)
-		}
-		begun <- delivery{ms[0], s, ctx.Done()}
-		<-ctx.Done()
-		late, cancel := context.WithTimeout(context.Background(), timeout)
-		defer cancel()
-		return s.Ack(late, ms...)
+	w := startWithOne(t, h, func(d delivery) error {
+		begun <- d
+		<-d.ended
+		return d.stream.Ack(bounded(t), d.Message)
 	})
-	d := receive(t, begun, "a message must be delivered")
+	d := await(t, begun, "a message must be delivered")
 	w.cancel()
 	await(t, d.ended, "the context of serve must end when that of Run does, see consumer.Source")
 	await(t, w.done, "Source.Run must return when every serve has, see consumer.Source")
 	if w.err != nil {
 		t.Fatalf("Stream.Ack must still accept, while the source stops, what serve has begun, see consumer.Stream; Run returned: %v", w.err)
 	}
-	if came := drainBacklog(t, h); len(came) > 0 {
-		t.Errorf("what was acknowledged while the source stopped must not be delivered again: got %q", came)
-	}
+	requireNothingLeft(t, h, "what was acknowledged while the source stopped must not be delivered again")
 }
 
 // testRelease applies to streams that implement consumer.Releaser.

@@ -7,18 +7,11 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 func testServeError(t *testing.T, h Harness) {
 	failure := errors.New("serve has failed")
-	h.publish(t, numbered(1)...)
-	w := startWith(t, h, func(ctx context.Context, s consumer.Stream) error {
-		if _, err := s.Next(ctx, 1); err != nil {
-			return checkNextError(ctx, s, err)
-		}
-		return failure
-	})
+	w := startWithOne(t, h, func(delivery) error { return failure })
 	await(t, w.done, "Source.Run must end when a serve returns an error, see consumer.Source")
 	if !errors.Is(w.err, failure) {
 		t.Errorf("Source.Run must return the error of serve, see consumer.Source; it returned: %v", w.err)
@@ -29,44 +22,30 @@ func testServeError(t *testing.T, h Harness) {
 }
 
 func testServeReturnsEarly(t *testing.T, h Harness) {
-	h.publish(t, numbered(1)...)
 	served := make(chan struct{}, 10)
-	w := startWith(t, h, func(ctx context.Context, s consumer.Stream) error {
-		if _, err := s.Next(ctx, 1); err != nil {
-			return checkNextError(ctx, s, err)
-		}
+	w := startWithOne(t, h, func(d delivery) error {
 		select {
 		case served <- struct{}{}:
 		default: // the test has seen enough streams
-			<-ctx.Done()
+			<-d.ended
 		}
 		return nil
 	})
 	for range 3 {
-		receive(t, served, "when serve gives a stream up, another must follow, and deliver what is not acknowledged, see consumer.Source")
+		await(t, served, "when serve gives a stream up, another must follow, and deliver what is not acknowledged, see consumer.Source")
 	}
 	w.stop()
 }
 
 func testLost(t *testing.T, h Harness) {
-	begun := make(chan struct{}, 10)
-	ended := make(chan struct{})
-	h.publish(t, numbered(1)...)
-	w := startWith(t, h, func(ctx context.Context, s consumer.Stream) error {
-		if _, err := s.Next(ctx, 1); err != nil {
-			return checkNextError(ctx, s, err)
-		}
-		begun <- struct{}{}
-		<-ctx.Done()
-		if !syncutil.Closed(ended) {
-			close(ended)
-		}
+	begun := make(chan delivery, 10)
+	w := startWithOne(t, h, func(d delivery) error {
+		begun <- d
+		<-d.ended
 		return nil
 	})
-	receive(t, begun, "a message must be delivered")
-	h.disconnect(t)
-	await(t, ended, "the context of serve must end when its stream is lost, see consumer.Stream")
-	receive(t, begun, "the message must be delivered again, on a new stream, see consumer.Source")
+	h.disconnect(t, await(t, begun, "a message must be delivered").ended)
+	await(t, begun, "the message must be delivered again, on a new stream, see consumer.Source")
 	w.stop()
 }
 
@@ -77,14 +56,13 @@ func testEnd(t *testing.T, h Harness) {
 		d := w.next()
 		ack(t, d)
 		w.stop()
-		ctx, cancel := withTimeout(t)
+		ctx := bounded(t)
 		if err := d.stream.Ack(ctx, d.Message); err == nil {
 			t.Error("Stream.Ack must return an error once the stream has ended, see consumer.Stream")
 		}
 		if _, err := d.stream.Next(ctx, 1); err == nil || ctx.Err() != nil {
 			t.Errorf("Stream.Next must return io.EOF once the stream has ended, see consumer.Stream: %v", err)
 		}
-		cancel()
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -108,8 +86,7 @@ func testHealth(t *testing.T, h Harness) {
 		t.Errorf("Health must return nil while messages are delivered: %v", err)
 	}
 	ack(t, d)
-	h.disconnect(t)
-	await(t, d.ended, "the context of serve must end when its stream is lost, see consumer.Stream")
+	h.disconnect(t, d.ended)
 	h.publish(t, text("body"))
 	ack(t, w.next())
 	deadline := time.Now().Add(timeout)

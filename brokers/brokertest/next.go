@@ -29,18 +29,12 @@ func testNextBatch(t *testing.T, h Harness) {
 	h.publish(t, numbered(500)...)
 	largest := 0
 	for received := 0; received < 500; {
-		select {
-		case n := <-sizes:
-			if n < 1 || n > most {
-				t.Fatalf("Stream.Next must return between 1 and max messages: got %d, max %d", n, most)
-			}
-			largest = max(largest, n)
-			received += n
-		case <-w.done:
-			t.Fatalf("Source.Run returned: %v", w.err)
-		case <-time.After(timeout):
-			t.Fatalf("Stream.Next must return what is there and not wait for more: %d messages are missing", 500-received)
+		n := awaitFrom(w, sizes, fmt.Sprintf("Stream.Next must return what is there and not wait for more: %d messages are missing", 500-received))
+		if n < 1 || n > most {
+			t.Fatalf("Stream.Next must return between 1 and max messages: got %d, max %d", n, most)
 		}
+		largest = max(largest, n)
+		received += n
 	}
 	if largest == 1 {
 		t.Error("Stream.Next must add what is already there, up to max: 500 messages came one by one")
@@ -80,13 +74,9 @@ func testNextBlocks(t *testing.T, h Harness) {
 		t.Fatal("Stream.Next must return when its context ends")
 	}
 	h.publish(t, text("body"))
-	select {
-	case m := <-found:
-		if string(m.Body) != "body" {
-			t.Errorf("got the message %q", m.Body)
-		}
-	case <-time.After(timeout):
-		t.Fatal("Stream.Next must return a message that arrives while it waits, also after an earlier call ended with its context")
+	m := await(t, found, "Stream.Next must return a message that arrives while it waits, also after an earlier call ended with its context")
+	if string(m.Body) != "body" {
+		t.Errorf("got the message %q", m.Body)
 	}
 	w.stop()
 }
@@ -101,9 +91,7 @@ func testBounded(t *testing.T, h Harness) {
 	w := start(t, h)
 	for acked := range total {
 		d := w.next()
-		ctx, cancel := withTimeout(t)
-		waiting, err := h.Waiting(ctx)
-		cancel()
+		waiting, err := h.Waiting(bounded(t))
 		if err != nil {
 			t.Fatalf("Harness.Waiting: %v", err)
 		}

@@ -162,8 +162,7 @@ func retryable(err error) bool { return err != nil && !consumer.IsPermanent(err)
 // confirmed; the others failed permanently. It is safe for concurrent use.
 func (p *publisherTest) dispatch(ms ...*consumer.Message) (confirmed []*consumer.Message) {
 	p.t.Helper()
-	ctx, cancel := withTimeout(p.t)
-	defer cancel()
+	ctx := bounded(p.t)
 	waits := brokers.NewWaits(consumer.Backoff{Min: 10 * time.Millisecond, Max: time.Second})
 	for {
 		var again []*consumer.Message

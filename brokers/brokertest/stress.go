@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/syncutil"
@@ -78,20 +77,10 @@ func (c *concurrentAcker) counts() (seen, acked int) {
 }
 
 // await waits until n different messages are acknowledged.
-func (c *concurrentAcker) await(t *testing.T, w *worker, n int, must string) {
-	t.Helper()
-	for {
-		seen, acked := c.counts()
-		if acked >= n {
-			return
-		}
-		select {
-		case <-c.changed:
-		case <-w.done:
-			t.Fatalf("Source.Run must serve until its context ends, see consumer.Source; it returned: %v", w.err)
-		case <-time.After(timeout):
-			t.Fatalf("%s: %d came, %d of them were acknowledged, and nothing more within %v", must, seen, acked, timeout)
-		}
+func (c *concurrentAcker) await(w *worker, n int, must string) {
+	w.t.Helper()
+	for seen, acked := c.counts(); acked < n; seen, acked = c.counts() {
+		awaitFrom(w, c.changed, fmt.Sprintf("%s: %d came, and %d of them were acknowledged", must, seen, acked))
 	}
 }
 
@@ -106,7 +95,7 @@ func testFlood(t *testing.T, h Harness) {
 		}
 		h.publish(t, ms...)
 	}
-	c.await(t, w, keys*each, "everything that was published must be delivered, however much it is")
+	c.await(w, keys*each, "everything that was published must be delivered, however much it is")
 	w.stop()
 	next := map[string]int{}
 	for _, body := range c.order {
@@ -129,16 +118,15 @@ func testFlapping(t *testing.T, h Harness) {
 	w := startWith(t, h, c.serve)
 	for i := range losses {
 		h.publish(t, numberedFrom(i*messages/losses, messages/losses)...)
-		c.await(t, w, i*messages/losses+1, "a stream that was lost must be followed by another, see consumer.Source")
+		c.await(w, i*messages/losses+1, "a stream that was lost must be followed by another, see consumer.Source")
 		c.mu.Lock()
 		ended := c.ended
 		c.mu.Unlock()
-		h.disconnect(t) // with messages and acknowledgements in flight
-		await(t, ended, "the context of serve must end when its stream is lost, see consumer.Stream")
+		h.disconnect(t, ended) // with messages and acknowledgements in flight
 	}
-	c.await(t, w, messages, "a message that was under way when the stream was lost must be delivered again")
+	c.await(w, messages, "a message that was under way when the stream was lost must be delivered again")
 	h.publish(t, text("last")) // arrives after all redeliveries
-	c.await(t, w, messages+1, "the source must go on after it has lost its stream several times")
+	c.await(w, messages+1, "the source must go on after it has lost its stream several times")
 	w.stop()
 	requireNothingLeft(t, h, "what was acknowledged after the last loss of a stream must not be delivered again")
 }
@@ -149,13 +137,13 @@ func testEndAnytime(t *testing.T, h Harness) {
 	c := newConcurrentAcker()
 	for moment, acked := 0, 0; acked < messages; moment++ { // the first run stops before any delivery
 		w := startWith(t, h, c.serve)
-		c.await(t, w, min(acked+7*moment, messages), "what was not acknowledged when Source.Run ended must be delivered to the next")
+		c.await(w, min(acked+7*moment, messages), "what was not acknowledged when Source.Run ended must be delivered to the next")
 		w.stop()
 		_, acked = c.counts()
 	}
 	w := startWith(t, h, c.serve)
 	h.publish(t, text("last"))
-	c.await(t, w, messages+1, "Source.Run may be called again and again, see consumer.Source")
+	c.await(w, messages+1, "Source.Run may be called again and again, see consumer.Source")
 	w.stop()
 	requireNothingLeft(t, h, "what was acknowledged before Source.Run ended must not be delivered again")
 }

@@ -30,48 +30,50 @@ type worker struct {
 // start runs the source and forwards every message to next.
 func start(t *testing.T, h Harness) *worker {
 	t.Helper()
-	w := &worker{got: make(chan delivery)}
-	w.run(t, h, w.serve)
+	got := make(chan delivery)
+	w := startWith(t, h, func(ctx context.Context, s consumer.Stream) error {
+		for {
+			ms, err := s.Next(ctx, 10)
+			if err != nil {
+				return checkNextError(ctx, s, err)
+			}
+			for _, m := range ms {
+				select {
+				case got <- delivery{m, s, ctx.Done()}:
+				case <-ctx.Done():
+					return nil
+				}
+			}
+		}
+	})
+	w.got = got
 	return w
 }
 
 // startWith runs the source with a custom serve function.
 func startWith(t *testing.T, h Harness, serve func(context.Context, consumer.Stream) error) *worker {
 	t.Helper()
-	w := &worker{}
-	w.run(t, h, serve)
-	return w
-}
-
-func (w *worker) run(t *testing.T, h Harness, serve func(context.Context, consumer.Stream) error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	w.t = t
-	w.cancel = cancel
-	w.done = make(chan struct{})
+	w := &worker{t: t, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
 		w.err = h.Source.Run(ctx, serve)
 	}()
-	t.Cleanup(func() {
-		cancel()
-		await(t, w.done, "Source.Run must return after its context has ended and every serve has returned, see consumer.Source")
-	})
+	t.Cleanup(w.end)
+	return w
 }
 
-func (w *worker) serve(ctx context.Context, s consumer.Stream) error {
-	for {
-		ms, err := s.Next(ctx, 10)
+// startWithOne publishes one message and runs the source. Each stream ends with the result of handle for its first delivery.
+func startWithOne(t *testing.T, h Harness, handle func(delivery) error) *worker {
+	t.Helper()
+	h.publish(t, numbered(1)...)
+	return startWith(t, h, func(ctx context.Context, s consumer.Stream) error {
+		ms, err := s.Next(ctx, 1)
 		if err != nil {
 			return checkNextError(ctx, s, err)
 		}
-		for _, m := range ms {
-			select {
-			case w.got <- delivery{m, s, ctx.Done()}:
-			case <-ctx.Done():
-				return nil
-			}
-		}
-	}
+		return handle(delivery{ms[0], s, ctx.Done()})
+	})
 }
 
 // checkNextError returns nil if the contract allows Next to return err.
@@ -85,15 +87,7 @@ func checkNextError(ctx context.Context, s consumer.Stream, err error) error {
 // next returns the next delivery.
 func (w *worker) next() delivery {
 	w.t.Helper()
-	select {
-	case d := <-w.got:
-		return d
-	case <-w.done:
-		w.t.Fatalf("Source.Run must serve until its context ends, see consumer.Source; it returned: %v", w.err)
-	case <-time.After(timeout):
-		w.t.Fatalf("no message was delivered within %v", timeout)
-	}
-	panic("unreachable")
+	return awaitFrom(w, w.got, "a message must be delivered")
 }
 
 // take returns the next n deliveries.
@@ -106,24 +100,24 @@ func (w *worker) take(n int) []delivery {
 	return ds
 }
 
-// stop ends Run, which must return nil.
-func (w *worker) stop() {
+// end ends Run. It is idempotent.
+func (w *worker) end() {
 	w.t.Helper()
 	w.cancel()
 	await(w.t, w.done, "Source.Run must return after its context has ended and every serve has returned, see consumer.Source")
+}
+
+// stop ends Run, which must return nil.
+func (w *worker) stop() {
+	w.t.Helper()
+	w.end()
 	if w.err != nil {
 		w.t.Fatalf("Source.Run must return nil after its context has ended, see consumer.Source; it returned: %v", w.err)
 	}
 }
 
-// await waits for c to be closed.
-func await(t *testing.T, c <-chan struct{}, must string) {
-	t.Helper()
-	receive(t, c, must)
-}
-
-// receive waits for a value from c.
-func receive[T any](t *testing.T, c <-chan T, must string) T {
+// await waits for a value from c, or for c to be closed.
+func await[T any](t *testing.T, c <-chan T, must string) T {
 	t.Helper()
 	select {
 	case v := <-c:
@@ -134,36 +128,49 @@ func receive[T any](t *testing.T, c <-chan T, must string) T {
 	panic("unreachable")
 }
 
+// awaitFrom is await for a value that w sends while it is running.
+func awaitFrom[T any](w *worker, c <-chan T, must string) T {
+	w.t.Helper()
+	select {
+	case v := <-c:
+		return v
+	case <-w.done:
+		w.t.Fatalf("Source.Run must serve until its context ends, see consumer.Source; it returned: %v", w.err)
+	case <-time.After(timeout):
+		w.t.Fatalf("not within %v: %s", timeout, must)
+	}
+	panic("unreachable")
+}
+
 // ack acknowledges d on its own stream.
 func ack(t *testing.T, d delivery) {
 	t.Helper()
-	ctx, cancel := withTimeout(t)
-	defer cancel()
-	if err := d.stream.Ack(ctx, d.Message); err != nil {
+	if err := d.stream.Ack(bounded(t), d.Message); err != nil {
 		t.Fatalf("Stream.Ack must acknowledge a message of a stream that is alive; %s: %v", d.Position, err)
 	}
 }
 
-func withTimeout(t *testing.T) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(t.Context(), timeout)
+// bounded returns a context for one operation.
+func bounded(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	t.Cleanup(cancel)
+	return ctx
 }
 
 func (h Harness) publish(t *testing.T, ms ...*consumer.Message) {
 	t.Helper()
-	ctx, cancel := withTimeout(t)
-	defer cancel()
-	if err := h.Publish(ctx, ms...); err != nil {
+	if err := h.Publish(bounded(t), ms...); err != nil {
 		t.Fatalf("Harness.Publish: %v", err)
 	}
 }
 
-func (h Harness) disconnect(t *testing.T) {
+// disconnect breaks the streams, and waits until the one whose context has the channel ended has noticed.
+func (h Harness) disconnect(t *testing.T, ended <-chan struct{}) {
 	t.Helper()
-	ctx, cancel := withTimeout(t)
-	defer cancel()
-	if err := h.Disconnect(ctx); err != nil {
+	if err := h.Disconnect(bounded(t)); err != nil {
 		t.Fatalf("Harness.Disconnect: %v", err)
 	}
+	await(t, ended, "the context of serve must end when its stream is lost, see consumer.Stream")
 }
 
 // numbered returns n messages that share a key, and therefore a stream.
