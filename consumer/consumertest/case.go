@@ -1,12 +1,8 @@
 package consumertest
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"net/http"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -17,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox"
+	"github.com/ackafter/ackafter/internal/validate"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -102,22 +99,17 @@ type Env struct {
 	Schema string
 }
 
-func (c Case) withDefaults() Case {
-	c.DatabaseURL = cmp.Or(c.DatabaseURL, os.Getenv("DATABASE_URL"))
-	c.Timeout = cmp.Or(c.Timeout, 30*time.Second)
-	return c
-}
-
 func (c Case) sandboxConfig() sandbox.Config {
-	return sandbox.Config{DatabaseURL: c.DatabaseURL, Setup: c.Setup, Migrate: c.Migrate, Timeout: c.Timeout}
+	return sandbox.Config{Kit: "consumertest", DatabaseURL: c.DatabaseURL, Setup: c.Setup, Migrate: c.Migrate,
+		Ignore: c.Ignore, HTTP: c.HTTP, FailOnStepWarnings: c.FailOnStepWarnings, Timeout: c.Timeout}
 }
 
 // validate returns all configuration errors in c, joined.
 func (c Case) validate() error {
-	var errs []error
+	v := validate.Errors{Prefix: "Case."}
 	wrong := func(wrong bool, format string, args ...any) {
 		if wrong {
-			errs = append(errs, fmt.Errorf("Case."+format, args...))
+			v.Addf(format, args...)
 		}
 	}
 	wrong(len(c.Messages) == 0, "Messages: must not be empty")
@@ -126,14 +118,10 @@ func (c Case) validate() error {
 		"Messages: a message from an adapter has no ID: set it, or use Worker instead of Handler, with the MessageID of your worker")
 	wrong(c.Handler == nil && c.Worker == nil, "Handler or Case.Worker is required")
 	wrong(c.Handler != nil && c.Worker != nil, "Handler and Case.Worker are both set: use one")
-	wrong(c.Setup == "" && c.Migrate == nil, "Setup or Case.Migrate is required to create the handler's tables")
-	wrong(c.Timeout < 0, "Timeout: must not be negative")
 	for _, name := range c.Except {
 		known := slices.ContainsFunc(faults(), func(f fault) bool { return f.name == name })
 		wrong(!known, "Except: there is no fault named %q", name)
 	}
-	if c.DatabaseURL == "" {
-		errs = append(errs, sandbox.ErrNoDatabase)
-	}
-	return errors.Join(errs...)
+	c.sandboxConfig().Validate(&v)
+	return v.Err()
 }

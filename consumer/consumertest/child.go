@@ -3,6 +3,7 @@ package consumertest
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"net"
 	"os"
 	"slices"
@@ -23,14 +24,13 @@ func runChild(t *testing.T, c Case, address string) {
 		t.Fatal(err) // the parent has exited
 	}
 	defer func() { _ = conn.Close() }()
-	parent := &parentConn{encoder: json.NewEncoder(conn), decoder: json.NewDecoder(conn)}
-	if err := parent.decoder.Decode(&parent.config); err != nil {
+	parent := &parentConn{conn: conn}
+	if err := json.NewDecoder(conn).Decode(&parent.config); err != nil {
 		t.Fatal(err)
 	}
 	c.DatabaseURL = parent.config.DatabaseURL
+	c.Timeout = parent.config.Timeout
 	fx := &fixture{Case: c, db: &sandbox.DB{Config: c.sandboxConfig(), Schema: parent.config.InboxSchema, Path: parent.config.Path}}
-	ctx, cancel := context.WithTimeout(t.Context(), c.Timeout)
-	defer cancel()
 	var ms []*consumer.Message
 	for i, m := range parent.config.Messages {
 		m.Raw = c.Messages[i].Raw
@@ -38,36 +38,33 @@ func runChild(t *testing.T, c Case, address string) {
 	}
 	source := newSource(ms...)
 	source.onPoint = parent.at
-	r := &run{fixture: fx, t: t, ctx: ctx, db: fx.db.OpenRun(ctx, t, parent.config.RunSchema)}
-	w := r.start(workerOptions{source: source, hooks: parent.hooks()})
-	w.finish()
+	r := &run{fx.db.OpenRun(t, parent.config.RunSchema), fx}
+	r.StartTimeout()
+	r.process(workerOptions{source: source, hooks: parent.hooks()})
 	t.Fatalf("the worker did not reach the crash point: %s", parent.config.Point)
 }
 
 // parentConn is the child's connection to the test process.
 type parentConn struct {
-	config  childConfig
-	mu      sync.Mutex
-	encoder *json.Encoder
-	decoder *json.Decoder
+	conn   net.Conn
+	config childConfig
+
+	mu           sync.Mutex
+	acknowledged []int // message indexes; the parent acts as the broker and must not redeliver them
 }
 
 // at is called at every crash point, and never returns from the configured one.
 func (parent *parentConn) at(m crashPoint, indexes []int) {
-	if m == afterAck { // the parent acts as the broker and must record it
+	if m == afterAck {
 		parent.mu.Lock()
-		var known bool
-		if parent.encoder.Encode(childEvent{Acknowledged: indexes}) != nil || parent.decoder.Decode(&known) != nil {
-			os.Exit(1) // the parent has exited
-		}
+		parent.acknowledged = append(parent.acknowledged, indexes...)
 		parent.mu.Unlock()
 	}
 	if m == parent.config.Point && slices.Contains(indexes, parent.config.Index) {
 		parent.mu.Lock()
-		_ = parent.encoder.Encode(childEvent{Reached: true})
-		var nothing any
-		_ = parent.decoder.Decode(&nothing) // blocks until SIGKILL
-		os.Exit(1)                          // the parent has exited
+		_ = json.NewEncoder(parent.conn).Encode(parent.acknowledged)
+		_, _ = io.Copy(io.Discard, parent.conn) // blocks until SIGKILL
+		os.Exit(1)                              // the parent has exited
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 )
 
 // Run handles c.Messages without faults and then once per fault, and fails the test unless every run
@@ -19,7 +21,6 @@ import (
 // process and kill it, so code before the call of Run also executes there.
 func Run(t *testing.T, c Case) {
 	t.Helper()
-	c = c.withDefaults()
 	if err := c.validate(); err != nil {
 		t.Fatalf("consumertest: %v", err)
 	}
@@ -28,8 +29,7 @@ func Run(t *testing.T, c Case) {
 		t.Run(group, func(t *testing.T) { runChild(t, c, address) })
 		return
 	}
-	fx := newFixture(t, c)
-	fx.testPackage = packageOfTest()
+	fx := &fixture{Case: c, db: sandbox.Open(t, c.sandboxConfig()), slots: make(chan struct{}, maxParallelFaults), testPackage: packageOfTest()}
 	fx.runBaseline(t)
 	t.Run(group, func(t *testing.T) { // the group waits for its parallel subtests
 		for _, f := range faults() {

@@ -1,8 +1,6 @@
 package consumertest
 
 import (
-	"context"
-	_ "embed" // for triggers.sql
 	"slices"
 	"testing"
 
@@ -21,18 +19,8 @@ type fixture struct {
 	// Set by runBaseline.
 	baseline      *outcome
 	changesTables bool // false if the only effects are events and steps
-	ignored       tables.Ignored
 	samples       []sample
 	callsProvider bool // through Env.HTTP
-}
-
-func newFixture(t *testing.T, c Case) *fixture {
-	t.Helper()
-	fx := &fixture{Case: c, db: sandbox.Open(t, c.sandboxConfig()), slots: make(chan struct{}, maxParallelFaults), ignored: tables.Ignored{}}
-	for _, name := range c.Ignore {
-		fx.ignored[name] = true
-	}
-	return fx
 }
 
 func (fx *fixture) runFault(t *testing.T, f fault) {
@@ -53,24 +41,10 @@ func (fx *fixture) rerunCommand(t *testing.T) string {
 // newRun creates a schema with the user's tables.
 func (fx *fixture) newRun(t *testing.T) *run {
 	t.Helper()
-	db := fx.db.NewRun(t)
-	ctx, cancel := context.WithTimeout(t.Context(), fx.Timeout)
-	t.Cleanup(cancel)
-	return &run{fixture: fx, t: t, ctx: ctx, db: db}
+	return &run{fx.db.NewRun(t), fx}
 }
 
 // diff returns how o differs from want, as text, or "".
 func (fx *fixture) diff(want, o *outcome) string {
-	return diffLines(want.lines, o.lines) + tables.Diff(want.tables, o.tables, fx.ignored)
-}
-
-func diffLines(want, got []string) string {
-	line := func(lines []string) tables.Schema {
-		t := &tables.Table{Name: "Case.State", Columns: []tables.Column{{Name: "State.line"}}}
-		for _, l := range lines {
-			t.Rows = append(t.Rows, []string{l})
-		}
-		return tables.Schema{t}
-	}
-	return tables.Diff(line(want), line(got), nil)
+	return tables.Diff(want.state, o.state, nil) + tables.Diff(want.tables, o.tables, fx.db.Ignored)
 }

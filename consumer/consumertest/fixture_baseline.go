@@ -16,28 +16,24 @@ func (fx *fixture) runBaseline(t *testing.T) {
 	from := time.Now()
 	r := fx.newRun(t)
 	start := r.outcome()
-	o := &observer{pass: r}
-	w := r.start(workerOptions{hooks: o.hooks(), delayGoroutines: true, single: true})
-	w.finish()
+	o := &observer{run: r}
+	w := r.process(workerOptions{hooks: o.hooks(), delayGoroutines: true, single: true})
 	to := time.Now()
 	fx.baseline = r.outcome()
-	events, err := r.db.Events(r.ctx)
-	if err != nil {
-		t.Fatalf("consumertest: read the events: %v", err)
-	}
+	events := r.Events()
 	fx.samples = o.samples()
-	fx.callsProvider = len(w.calls()) > 0
-	fx.changesTables = tables.Diff(start.own, fx.baseline.own, fx.ignored) != ""
+	fx.callsProvider = len(r.calls()) > 0
+	fx.changesTables = tables.Diff(start.own, fx.baseline.own, fx.db.Ignored) != ""
 
 	for _, check := range []func() string{
-		func() string { return w.tracer.CheckEvents(fx.ignored) },
+		r.CheckEvents,
 		func() string { return fx.checkFailures(w) },
-		func() string { return fx.checkStepWarnings(w) },
+		r.CheckStepWarnings,
 		func() string { return fx.checkLateWrites(o) },
 		func() string { return fx.checkWritesOutsideTx(t, o) },
 		func() string { return fx.checkHasEffect(start) },
-		func() string { return fx.checkIdempotencyKeys(w) },
-		func() string { return fx.checkDeterminism(t, start, w, from, to) },
+		func() string { return fx.checkIdempotencyKeys(r) },
+		func() string { return fx.checkDeterminism(t, start, r, from, to) },
 		func() string { return fx.checkBatches(t, w) },
 	} {
 		if found := check(); found != "" {
@@ -75,25 +71,20 @@ func (fx *fixture) checkFailures(w *worker) string {
 	return ""
 }
 
-func (fx *fixture) checkStepWarnings(w *worker) string {
-	if !fx.FailOnStepWarnings {
-		return ""
-	}
-	return w.tracer.CheckStepWarnings()
-}
-
 func (fx *fixture) checkLateWrites(o *observer) string {
 	for _, seen := range o.seen {
 		var what []string
 		where := seen.left
-		for _, s := range seen.late {
-			what = append(what, s.sql+"\n    (through "+s.through+")")
-			where = append(where, s.at)
+		for _, s := range seen.Statements(isLate) {
+			through := "a pool"
+			if s.InTx {
+				through = "tx"
+			}
+			what = append(what, s.SQL+"\n    (through "+through+")")
+			where = append(where, s.At)
 		}
 		if len(what) == 0 {
-			for _, w := range seen.after { // sent on an untraced connection
-				what = append(what, w.SQL)
-			}
+			what = seen.after // sent on an untraced connection
 		}
 		if len(what) == 0 {
 			continue
@@ -117,12 +108,8 @@ func (fx *fixture) checkWritesOutsideTx(t *testing.T, o *observer) string {
 		if len(seen.during) == 0 {
 			continue
 		}
-		var what []string
-		for _, w := range seen.during {
-			what = append(what, w.SQL)
-		}
 		text := "the handler writes outside its transaction. For " + seen.ids[0] +
-			" it sent this through a pool or another connection:\n\n" + indent(strings.Join(what, "\n")) + `
+			" it sent this through a pool or another connection:\n\n" + indent(strings.Join(seen.during, "\n")) + `
 
 Such a write is not rolled back when an attempt fails, and the retry repeats it. Use tx for every write.
 If the write is intentional, such as an attempt counter, list its table in Case.Ignore.
@@ -149,7 +136,7 @@ func (fx *fixture) usesTx() bool {
 
 func (fx *fixture) checkHasEffect(start *outcome) string {
 	if fx.diff(start, fx.baseline) != "" {
-		onlySteps := !fx.changesTables && slices.Equal(start.lines, fx.baseline.lines)
+		onlySteps := !fx.changesTables && tables.Diff(start.state, fx.baseline.state, nil) == ""
 		if fx.usesTx() || onlySteps {
 			return ""
 		}

@@ -15,15 +15,11 @@ import (
 
 // checkDeterminism repeats the baseline run, which lasted from from to to, and reports values that
 // depend on the clock or on randomness. Columns where that is harmless are ignored from then on.
-func (fx *fixture) checkDeterminism(t *testing.T, start *outcome, first *worker, from, to time.Time) string {
+func (fx *fixture) checkDeterminism(t *testing.T, start *outcome, first *run, from, to time.Time) string {
 	t.Helper()
-	time.Sleep(time.Until(to.Truncate(time.Second).Add(time.Second))) // so that time.Now().Unix() differs
-	r := fx.newRun(t)
-	if _, err := fx.db.Admin.Exec(r.ctx, tables.AdvanceSequencesSQL(), r.db.Schema); err != nil {
-		t.Fatalf("consumertest: %v", err)
-	}
-	w := r.process(workerOptions{single: true})
-	if found := checkStableKeys(first, w); found != "" {
+	r := &run{fx.db.NewSecondRun(t, to), fx}
+	r.process(workerOptions{single: true})
+	if found := checkStableKeys(first, r); found != "" {
 		return found
 	}
 	second := r.outcome()
@@ -55,13 +51,13 @@ func (fx *fixture) checkBatches(t *testing.T, first *worker) string {
 
 // checkColumns reports the first column that differs harmfully between two runs, and ignores harmless ones.
 func (fx *fixture) checkColumns(start, second tables.Schema, from, to time.Time) string {
-	for _, d := range tables.Differences(fx.baseline.tables, second, fx.ignored) {
+	for _, d := range tables.Differences(fx.baseline.tables, second, fx.db.Ignored) {
 		switch {
 		case d.Rows:
 			return fmt.Sprintf("the handler is not deterministic: without any fault, %s has %s rows after one run, and %s after the next.\n",
 				d.Column.Name, d.A, d.B) + sameAdvice
 		case d.Harmless(from, to):
-			fx.ignored[d.Column.Name] = true
+			fx.db.Ignored[d.Column.Name] = true
 		case d.Column.Key:
 			return unstableKey(d, from, to)
 		default:
@@ -104,7 +100,7 @@ Time or body. If the processing date is intended, list the column in Case.Ignore
 func (fx *fixture) checkDateKeys(start tables.Schema, from, to time.Time) string {
 	for _, t := range fx.baseline.tables {
 		for i, c := range t.Columns {
-			if !c.Key || c.Default || fx.ignored[c.Name] || fx.ignored[t.Name] {
+			if !c.Key || c.Default || fx.db.Ignored[c.Name] || fx.db.Ignored[t.Name] {
 				continue
 			}
 			for _, row := range t.Rows {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -75,7 +76,7 @@ func (in Inbox) await(t testing.TB, id string) (state, string) {
 		case s != unknown:
 			return s, why
 		}
-		time.Sleep(pollInterval)
+		time.Sleep(sandbox.PollInterval)
 	}
 }
 

@@ -2,38 +2,35 @@ package consumertest
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox/goroutines"
 )
 
 // observer detects stray writes and goroutines during the baseline run, one invocation at a time.
 type observer struct {
-	pass      *run
-	known     map[string]goroutines.Site // goroutines that existed before the invocation
-	longLived []goroutines.Site          // sites whose goroutines do not exit
-	writes    int                        // writes outside tx before the invocation
+	run       *run
+	family    goroutines.Family // of the current invocation
+	longLived []goroutines.Site // sites whose goroutines do not exit
+	writes    int               // writes outside tx that have been read
 	seen      []observation
 }
 
 // observation is the observer's result for one invocation.
 type observation struct {
 	*invocation
-	during []sandbox.Write   // writes outside tx
-	after  []sandbox.Write   // writes outside tx after the handler returned
+	during []string          // writes outside tx
+	after  []string          // writes outside tx after the handler returned
 	left   []goroutines.Site // goroutines still running when it returned
 }
 
 func (o *observer) hooks() hooks { return hooks{claimed: o.claimed, handled: o.handled} }
 
-func (o *observer) claimed(ctx context.Context, inv *invocation, _ pgx.Tx) error {
-	o.known = goroutines.StartedBy(inv.goroutine)
-	writes, err := o.pass.writesOutsideTx(ctx)
-	o.writes = len(writes)
+func (o *observer) claimed(ctx context.Context, _ *invocation, _ pgx.Tx) error {
+	o.family = goroutines.Watch()
+	_, err := o.newWrites(ctx)
 	return err
 }
 
@@ -41,34 +38,29 @@ func (o *observer) handled(ctx context.Context, inv *invocation, _ pgx.Tx, err e
 	if err != nil {
 		return err
 	}
-	seen := observation{invocation: inv}
-	writes, err := o.pass.writesOutsideTx(ctx)
+	during, err := o.newWrites(ctx)
 	if err != nil {
 		return err
 	}
-	seen.during = writes[o.writes:]
-	seen.left = o.waitForGoroutines(inv)
-	all, err := o.pass.writesOutsideTx(ctx)
-	if err != nil {
-		return err
-	}
-	seen.after = all[len(writes):]
-	o.seen = append(o.seen, seen)
-	return nil
-}
-
-// waitForGoroutines waits for the handler's goroutines, except those already known to be long-lived.
-func (o *observer) waitForGoroutines(inv *invocation) (left []goroutines.Site) {
-	for id, at := range goroutines.StartedBy(inv.goroutine) {
-		if slices.Contains(o.longLived, at) {
-			o.known[id] = at
-		}
-	}
-	left, longLived := goroutines.Wait(inv.goroutine, o.known)
+	left, longLived := o.family.Wait(o.longLived)
 	if longLived {
 		o.longLived = append(o.longLived, left...)
 	}
-	return left
+	after, err := o.newWrites(ctx)
+	if err != nil {
+		return err
+	}
+	o.seen = append(o.seen, observation{inv, during, after, left})
+	return nil
+}
+
+// newWrites returns the writes outside tx since its last call.
+func (o *observer) newWrites(ctx context.Context) (sql []string, err error) {
+	all, err := o.run.WritesOutsideTx(ctx)
+	for ; o.writes < len(all); o.writes++ {
+		sql = append(sql, all[o.writes].SQL)
+	}
+	return sql, err
 }
 
 // sample represents all messages for which the handler sends the same statements.
@@ -89,7 +81,7 @@ func (o *observer) samples() (all []sample) {
 		kind := strings.Join(sql, "\x00")
 		if !known[kind] && len(all) < maxSamples {
 			known[kind] = true
-			all = append(all, sample{seen.indexes[0], sql, seen.outside})
+			all = append(all, sample{seen.indexes[0], sql, seen.SQL(isOutsideTx)})
 		}
 	}
 	return all

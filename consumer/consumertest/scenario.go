@@ -48,7 +48,7 @@ func (sc *scenario) compare(r *run) {
 	if aside != "" {
 		found = append(found, "The worker set aside messages that succeed without the fault:", indent(aside))
 	}
-	if writes, err := r.writesOutsideTx(r.ctx); err == nil && len(writes) > 0 {
+	if writes, err := r.WritesOutsideTx(r.Ctx); err == nil && len(writes) > 0 {
 		found = append(found, "These writes bypassed tx and were not rolled back:")
 		for _, w := range writes {
 			found = append(found, indent(w.SQL))

@@ -1,6 +1,7 @@
 package consumertest
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 )
 
 // changeFaults returns the faults that change a message's content.
@@ -27,12 +29,13 @@ func changedAfterRollback(sc *scenario) {
 	needed := sc.stableCalls(&changed)
 
 	r := sc.fixture.newRun(sc.t)
-	earlier := r.rollBack(original).callContents()
-	w := r.process(workerOptions{single: true, source: newSource(&changed)})
+	r.rollBack(original)
+	earlier := sandbox.Contents(r.calls())
+	r.process(workerOptions{single: true, source: newSource(&changed)})
 	if len(r.outcome().setAside) > 0 {
 		return // for example with steps.ErrMismatch
 	}
-	made := slices.Concat(earlier, w.callContents())
+	made := sandbox.Contents(r.calls())
 	missing := slices.DeleteFunc(needed, func(call string) bool { return slices.Contains(made, call) })
 	if len(missing) > 0 {
 		sc.report("It was committed with the result of this call:\n\n"+indent(strings.Join(earlier, "\n"))+
@@ -44,7 +47,9 @@ func changedAfterRollback(sc *scenario) {
 // stableCalls returns the calls that m makes in both of two runs. Others vary for reasons such as the time.
 func (sc *scenario) stableCalls(m *consumer.Message) []string {
 	calls := func() []string {
-		return sc.fixture.newRun(sc.t).process(workerOptions{single: true, source: newSource(m)}).callContents()
+		r := sc.fixture.newRun(sc.t)
+		r.process(workerOptions{single: true, source: newSource(m)})
+		return sandbox.Contents(r.calls())
 	}
 	first := calls()
 	if len(first) == 0 {
@@ -55,35 +60,14 @@ func (sc *scenario) stableCalls(m *consumer.Message) []string {
 }
 
 // rollBack handles m, and stops the worker before it commits.
-func (r *run) rollBack(m *consumer.Message) *worker {
-	handled := make(chan struct{})
+func (r *run) rollBack(m *consumer.Message) {
+	pause := sandbox.NewPause()
 	w := r.start(workerOptions{single: true, source: newSource(m),
-		config: func(c *consumer.Config[pgx.Tx]) { c.DrainTimeout = pollInterval },
+		config: func(c *consumer.Config[pgx.Tx]) { c.DrainTimeout = sandbox.PollInterval },
 		hooks: hooks{handled: func(ctx context.Context, _ *invocation, _ pgx.Tx, _ error) error {
-			select {
-			case handled <- struct{}{}:
-			case <-ctx.Done():
-			}
-			<-ctx.Done()
-			return ctx.Err()
+			pause.Hold(ctx.Done())
+			return cmp.Or(ctx.Err(), errFault)
 		}}})
-	select {
-	case <-handled:
-	case <-w.settled():
-	}
+	pause.Await(w.settled)
 	w.stop()
-	return w
-}
-
-// callContents returns the target and body of each request, without the step's key, which differs between runs.
-func (w *worker) callContents() []string {
-	var contents []string
-	for _, c := range w.calls() {
-		content := targetOf(c) + " " + c.Content
-		if c.Step.Key != "" {
-			content = strings.ReplaceAll(content, c.Step.Key, "KEY")
-		}
-		contents = append(contents, content)
-	}
-	return contents
 }

@@ -6,12 +6,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 )
 
 // concurrencyFaults returns the faults that run two workers at the same time.
@@ -34,35 +33,27 @@ update does not see commits made while the update waited. Alternatively, give re
 
 func twoWorkers(sc *scenario) {
 	r := sc.fixture.newRun(sc.t)
-	held := make(chan struct{})
-	release := make(chan struct{})
-	var once sync.Once
-	first := r.start(workerOptions{hooks: hooks{claimed: func(ctx context.Context, _ *invocation, _ pgx.Tx) error {
-		once.Do(func() {
-			close(held)
-			wait(ctx, release)
-		})
+	pause := sandbox.NewPause()
+	waited := r.overlap(pause, workerOptions{hooks: hooks{claimed: func(ctx context.Context, _ *invocation, _ pgx.Tx) error {
+		pause.Hold(ctx.Done())
 		return nil
-	}}})
-	wait(r.ctx, held)
-	second := r.start(workerOptions{})
-	waited := r.settleOrWait(second)
-	close(release)
-	first.finish()
-	second.finish()
+	}}}, workerOptions{})
 	sc.compare(r)
 	sc.requireInjected(waited)
 }
 
-func wait(ctx context.Context, c <-chan struct{}) {
-	select {
-	case <-c:
-	case <-ctx.Done():
-	}
+// overlap runs the first worker up to its pause, then the second until it has finished or waits for a lock, and
+// then both to their end. It reports whether the second has waited.
+func (r *run) overlap(pause *sandbox.Pause, firstOptions, secondOptions workerOptions) (waited bool) {
+	first := r.start(firstOptions)
+	pause.Await(first.settled)
+	second := r.start(secondOptions)
+	waited = r.AwaitBlocked(1, r.DB.Timeout, second.settled)
+	pause.Resume()
+	first.finish()
+	second.finish()
+	return waited
 }
-
-// blockedSQL reports whether a session with application name $1 is waiting for a lock.
-const blockedSQL = `select exists (select from pg_stat_activity where application_name = $1 and cardinality(pg_blocking_pids(pid)) > 0)`
 
 // maxInterleavings limits the statements before which the second message is tried.
 const maxInterleavings = 4
@@ -165,32 +156,20 @@ func (sc *scenario) runSerially(two pair, order ...int) *outcome {
 func (sc *scenario) interleave(two pair, of sample, n int, serial []*outcome) bool {
 	r := sc.fixture.newRun(sc.t)
 	r.process(workerOptions{single: true, source: newSource(two.before...)})
-	held := make(chan struct{})
-	release := make(chan struct{})
+	pause := sandbox.NewPause()
 	s := two.options(0)
 	s.hooks.statement = func(ctx context.Context, inv *invocation, _ *pgx.Conn) {
 		if inv.attempt == 1 && len(inv.statements()) == n+1 {
-			close(held)
-			wait(ctx, release)
+			pause.Hold(ctx.Done())
 		}
 	}
 	s.hooks.handled = func(ctx context.Context, inv *invocation, _ pgx.Tx, err error) error {
-		if inv.attempt == 1 && n == len(of.sql) && !syncutil.Closed(held) {
-			close(held)
-			wait(ctx, release)
+		if inv.attempt == 1 && n == len(of.sql) {
+			pause.Hold(ctx.Done())
 		}
 		return err
 	}
-	first := r.start(s)
-	select {
-	case <-held:
-	case <-first.settled(): // the handler sent different statements this time
-	}
-	second := r.start(two.options(1))
-	r.settleOrWait(second)
-	close(release)
-	first.finish()
-	second.finish()
+	r.overlap(pause, s, two.options(1))
 	o := r.outcome()
 	diff := sc.fixture.diff(serial[0], o)
 	if diff == "" || sc.fixture.diff(serial[1], o) == "" {

@@ -2,15 +2,14 @@ package consumertest
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
+	"io"
 	"net"
 	"os"
 	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -68,120 +67,81 @@ func (sc *scenario) kill(at crashPoint) {
 	}
 }
 
-// The test sends one childConfig to the child process, which responds with childEvents.
-type (
-	childConfig struct {
-		DatabaseURL, InboxSchema, RunSchema string
-		Path                                []string
-		Messages                            []consumer.Message // without Raw, which the child takes from Case.Messages
-		Point                               crashPoint
-		Index                               int // of the message to stop at
-	}
-	childEvent struct {
-		Acknowledged []int // message indexes; the child waits for confirmation
-		Reached      bool  // the child is blocked at the crash point
-	}
-)
+// childConfig is what the test sends to a child process. When that has reached the crash point, it responds
+// with the indexes of the messages that it has acknowledged.
+type childConfig struct {
+	DatabaseURL, InboxSchema, RunSchema string
+	Path                                []string
+	Timeout                             time.Duration
+	Messages                            []consumer.Message // without Raw, which the child takes from Case.Messages
+	Point                               crashPoint
+	Index                               int // of the message to stop at
+}
 
 // killChild starts a process that handles all messages, and kills it when the message at index reaches
 // the crash point. It returns the indexes of the acknowledged messages.
-func (r *run) killChild(at crashPoint, index int) (acknowledged []int) {
-	r.t.Helper()
-	o := childConfig{DatabaseURL: r.fixture.DatabaseURL, InboxSchema: r.fixture.db.Schema, RunSchema: r.db.Schema, Path: r.fixture.db.Path, Point: at, Index: index}
-	for _, m := range r.fixture.Messages {
-		sent := *m
-		sent.Raw = nil
-		o.Messages = append(o.Messages, sent)
+func (r *run) killChild(at crashPoint, index int) []int {
+	r.T.Helper()
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	r.Check(err)
+	defer func() { _ = listener.Close() }()
+	var output bytes.Buffer // read only after the process has exited
+	child := r.startChild(listener.Addr(), &output)
+	acknowledged, err := r.directChild(listener, at, index)
+	_ = child.Process.Kill() // SIGKILL, or its equivalent
+	_ = child.Wait()
+	if err != nil {
+		r.T.Fatalf("consumertest: the child process did not reach the crash point: %v\n"+
+			"The child is the test binary, running only this test. Its output:\n\n%s", err, indent(output.String()))
 	}
-	child := r.startChild()
-	defer child.kill()
-	conn := child.accept(r.ctx)
-	defer func() { _ = conn.Close() }()
-	encoder := json.NewEncoder(conn)
-	decoder := json.NewDecoder(conn)
-	child.check(encoder.Encode(o))
-	for {
-		var e childEvent
-		child.check(decoder.Decode(&e))
-		if e.Reached {
-			child.kill()
-			if child.cmd.ProcessState.Exited() && runtime.GOOS != "windows" {
-				r.t.Fatalf("consumertest: the child process exited before it was killed: %v\n\n%s", child.cmd.ProcessState, indent(child.output.String()))
-			}
-			return acknowledged
-		}
-		acknowledged = append(acknowledged, e.Acknowledged...)
-		child.check(encoder.Encode(true))
+	if child.ProcessState.Exited() && runtime.GOOS != "windows" {
+		r.T.Fatalf("consumertest: the child process exited before it was killed: %v\n\n%s", child.ProcessState, indent(output.String()))
 	}
+	return acknowledged
 }
 
 // childVariable marks a child process and holds the address on which the test listens for it.
 const childVariable = "ACKAFTER_CONSUMERTEST_VICTIM"
 
-// childProcess is the test's handle on a worker process that it will kill.
-type childProcess struct {
-	t        *testing.T
-	listener *net.TCPListener
-	cmd      *exec.Cmd
-	output   *bytes.Buffer // read only after the process has exited
-}
-
 // startChild executes the test binary again, with only the current test and with childVariable set.
-func (r *run) startChild() *childProcess {
-	r.t.Helper()
+func (r *run) startChild(parent net.Addr, output io.Writer) *exec.Cmd {
+	r.T.Helper()
 	program, err := os.Executable()
-	if err != nil {
-		r.t.Fatalf("consumertest: %v", err)
-	}
-	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		r.t.Fatalf("consumertest: %v", err)
-	}
-	child := &childProcess{t: r.t, listener: listener, output: &bytes.Buffer{}}
-	arguments := []string{"-test.run=" + exactPattern(r.t.Name()), "-test.count=1", "-test.timeout=" + r.fixture.Timeout.String()}
+	r.Check(err)
+	arguments := []string{"-test.run=" + exactPattern(r.T.Name()), "-test.count=1", "-test.timeout=" + r.DB.Timeout.String()}
 	for _, own := range os.Args[1:] { // forward the user's flags, but not those of "go test"
 		if !strings.HasPrefix(own, "-test.") {
 			arguments = append(arguments, own)
 		}
 	}
-	child.cmd = exec.Command(program, arguments...)
-	child.cmd.Env = append(os.Environ(), childVariable+"="+listener.Addr().String())
-	child.cmd.Stdout = child.output
-	child.cmd.Stderr = child.output
-	child.cmd.WaitDelay = time.Second
-	if err := child.cmd.Start(); err != nil {
-		_ = listener.Close()
-		r.t.Fatalf("consumertest: start the child process: %v", err)
-	}
+	child := exec.Command(program, arguments...)
+	child.Env = append(os.Environ(), childVariable+"="+parent.String())
+	child.Stdout = output
+	child.Stderr = output
+	child.WaitDelay = time.Second
+	r.Check(child.Start())
 	return child
 }
 
-// kill sends SIGKILL, or its equivalent, and waits for the process to exit. It is idempotent.
-func (child *childProcess) kill() {
-	_ = child.listener.Close()
-	_ = child.cmd.Process.Kill()
-	_ = child.cmd.Wait()
-}
-
-// accept waits for the child to reach Run and connect.
-func (child *childProcess) accept(ctx context.Context) net.Conn {
-	child.t.Helper()
-	deadline, _ := ctx.Deadline()
-	_ = child.listener.SetDeadline(deadline)
-	conn, err := child.listener.Accept()
-	child.check(err)
-	_ = conn.SetDeadline(deadline)
-	return conn
-}
-
-// check fails the test with the child's output if err is not nil.
-func (child *childProcess) check(err error) {
-	child.t.Helper()
-	if err == nil {
-		return
+// directChild waits for the child to reach Run and connect, and then for it to reach the crash point.
+func (r *run) directChild(listener *net.TCPListener, at crashPoint, index int) (acknowledged []int, err error) {
+	config := childConfig{DatabaseURL: r.DB.DatabaseURL, InboxSchema: r.DB.Schema, RunSchema: r.Schema, Path: r.DB.Path, Timeout: r.DB.Timeout, Point: at, Index: index}
+	for _, m := range r.fixture.Messages {
+		sent := *m
+		sent.Raw = nil
+		config.Messages = append(config.Messages, sent)
 	}
-	child.kill()
-	child.t.Fatalf("consumertest: the child process did not reach the crash point: %v\n"+
-		"The child is the test binary, running only this test. Its output:\n\n%s",
-		err, indent(child.output.String()))
+	deadline, _ := r.Ctx.Deadline()
+	_ = listener.SetDeadline(deadline)
+	conn, err := listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	r.T.Cleanup(func() { _ = conn.Close() }) // not before the kill, because the child would exit
+	_ = conn.SetDeadline(deadline)
+	if err := json.NewEncoder(conn).Encode(config); err != nil {
+		return nil, err
+	}
+	err = json.NewDecoder(conn).Decode(&acknowledged)
+	return acknowledged, err
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/inbox"
 )
 
 // Advice for failure reports.
@@ -116,8 +114,7 @@ func manyAttempts(c *consumer.Config[pgx.Tx]) { c.Attempts = 2 * maxAttempts }
 // sqlErrors fails the nth attempt at its nth statement, and checks that the handler returns an error.
 func sqlErrors(sc *scenario) {
 	var failed atomic.Int32
-	var mu sync.Mutex
-	swallowed := ""
+	var swallowed atomic.Pointer[string] // the first report
 	r := sc.fixture.newRun(sc.t)
 	r.process(workerOptions{config: manyAttempts, hooks: hooks{
 		statement: func(ctx context.Context, inv *invocation, conn *pgx.Conn) {
@@ -128,19 +125,16 @@ func sqlErrors(sc *scenario) {
 		},
 		handled: func(_ context.Context, inv *invocation, _ pgx.Tx, err error) error {
 			if sql := inv.statements(); err == nil && inv.aborted() {
-				mu.Lock()
-				defer mu.Unlock()
-				if swallowed == "" {
-					swallowed = fmt.Sprintf("For %s this statement failed, but the handler returned nil:\n\n%s\n\n"+
-						"The runner detects the aborted transaction and retries the message, but the handler has discarded the error.",
-						strings.Join(inv.ids, ", "), indent(sql[min(inv.attempt, len(sql))-1]))
-				}
+				report := fmt.Sprintf("For %s this statement failed, but the handler returned nil:\n\n%s\n\n"+
+					"The runner detects the aborted transaction and retries the message, but the handler has discarded the error.",
+					strings.Join(inv.ids, ", "), indent(sql[min(inv.attempt, len(sql))-1]))
+				swallowed.CompareAndSwap(nil, &report)
 			}
 			return err
 		},
 	}})
-	if swallowed != "" {
-		sc.report(swallowed, sc.hint)
+	if report := swallowed.Load(); report != nil {
+		sc.report(*report, sc.hint)
 		return
 	}
 	sc.compare(r)
@@ -165,11 +159,11 @@ func lockWait(sc *scenario) {
 	timeouts := 0 // needs no lock: messages are handled one at a time
 	unlock := func() {
 		if blocker != nil {
-			_ = blocker.Rollback(r.ctx)
+			_ = blocker.Rollback(r.Ctx)
 			blocker = nil
 		}
 	}
-	r.process(workerOptions{single: true, inbox: func(c *inbox.Config) { c.LockTimeout = lockTimeout }, hooks: hooks{
+	r.process(workerOptions{single: true, lockTimeout: lockTimeout, hooks: hooks{
 		claimed: func(ctx context.Context, _ *invocation, _ pgx.Tx) (err error) {
 			if timeouts == 0 {
 				blocker, err = r.lockAll(ctx)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 )
 
 // networkFaults returns the faults that end a connection, including a shutdown timeout.
@@ -47,10 +47,8 @@ func networkFaults() []fault {
 // proxy starts a fault proxy for the database.
 func (sc *scenario) proxy(r *run) *faultproxy.Proxy {
 	sc.t.Helper()
-	conn, err := r.fixture.db.Admin.Acquire(r.ctx)
-	if err != nil {
-		sc.t.Fatalf("consumertest: %v", err)
-	}
+	conn, err := r.DB.Admin.Acquire(r.Ctx)
+	r.Check(err)
 	defer conn.Release()
 	return faultproxy.Start(sc.t, conn.Conn().PgConn().Conn().RemoteAddr().String())
 }
@@ -85,7 +83,7 @@ func replyLost(sc *scenario) {
 	proxy := sc.proxy(r)
 	var losing sync.WaitGroup
 	var commits, lost atomic.Int32
-	w := r.start(workerOptions{single: true, proxy: proxy, hooks: hooks{
+	r.process(workerOptions{single: true, proxy: proxy, hooks: hooks{
 		handled: func(_ context.Context, inv *invocation, _ pgx.Tx, err error) error {
 			if err != nil {
 				return err
@@ -102,7 +100,6 @@ func replyLost(sc *scenario) {
 			return nil
 		},
 	}})
-	w.finish()
 	losing.Wait()
 	sc.compare(r)
 	sc.requireInjected(lost.Load() > 0 && lost.Load() == commits.Load())
@@ -110,7 +107,8 @@ func replyLost(sc *scenario) {
 
 func providerResponseLost(sc *scenario) {
 	r := sc.fixture.newRun(sc.t)
-	w := r.process(workerOptions{single: true, loseResponses: true, config: func(c *consumer.Config[pgx.Tx]) {
+	r.Provider.LoseResponses = true
+	r.process(workerOptions{single: true, config: func(c *consumer.Config[pgx.Tx]) {
 		c.Attempts = 1
 		c.RetryLater = []time.Duration{time.Hour}
 		c.Classify = func(err error) error { // an outage would be retried until the test times out
@@ -120,17 +118,10 @@ func providerResponseLost(sc *scenario) {
 			return nil
 		}
 	}})
-	evidence, err := w.provider.CheckLost(r.ctx, r.db)
-	if err != nil {
-		sc.t.Fatalf("consumertest: %v", err)
-	}
-	if evidence != "" {
+	if evidence := r.CheckLost(); evidence != "" {
 		sc.report(evidence, "See docs/payments.md.")
 	}
 }
-
-// pollInterval is the delay between queries that wait for another session.
-const pollInterval = 2 * time.Millisecond
 
 func drainDeadline(sc *scenario) {
 	if !sc.fixture.usesTx() {
@@ -139,7 +130,7 @@ func drainDeadline(sc *scenario) {
 	}
 	r := sc.fixture.newRun(sc.t)
 	var over <-chan struct{}
-	held := make(chan struct{})
+	pause := sandbox.NewPause()
 	longest := slices.MaxFunc(sc.fixture.samples, func(a, b sample) int { return cmp.Compare(len(a.sql), len(b.sql)) })
 	source := newSource(sc.fixture.Messages...)
 	w := r.start(workerOptions{single: true, source: source,
@@ -151,17 +142,13 @@ func drainDeadline(sc *scenario) {
 			},
 			statement: func(_ context.Context, inv *invocation, _ *pgx.Conn) {
 				if inv.attempt == 1 && inv.indexes[0] == longest.index && len(inv.statements()) == len(longest.sql) {
-					close(held)
-					<-over
+					pause.Hold(over)
 				}
 			},
 		}})
-	select {
-	case <-held:
-	case <-w.settled(): // the handler sent different statements this time
-	}
+	held := pause.Await(w.settled)
 	w.stop()
 	again := r.process(workerOptions{source: source})
 	sc.compare(r)
-	sc.requireInjected(syncutil.Closed(held) && len(again.tracer.invocations()) > 0)
+	sc.requireInjected(held && len(again.tracer.invocations()) > 0)
 }

@@ -29,14 +29,12 @@ type hooks struct {
 	handled func(ctx context.Context, inv *invocation, tx pgx.Tx, err error) error
 }
 
-// tracer records the invocations of one worker and calls the hooks. It is a pgx tracer instead of a
-// wrapper, so that the handler gets the same transaction type as in production.
+// tracer records the invocations of one worker and calls the hooks.
 type tracer struct {
 	*sandbox.Tracer
 	hooks
-	source *source
-	// delayGoroutines holds statements from other goroutines until the handler returns.
-	delayGoroutines bool
+	source          *source
+	delayGoroutines bool // see sandbox.NewInvocation
 
 	mu       sync.Mutex
 	attempts map[string]int // by message ID
@@ -44,8 +42,10 @@ type tracer struct {
 	all      []*invocation
 }
 
-func newTracer(r *sandbox.Run, s *source, h hooks) *tracer {
-	return &tracer{Tracer: &sandbox.Tracer{Run: r}, hooks: h, source: s, attempts: map[string]int{}, conns: map[*pgx.Conn]*invocation{}}
+func newTracer(r *run, s workerOptions) *tracer {
+	tr := &tracer{hooks: s.hooks, source: s.source, delayGoroutines: s.delayGoroutines, attempts: map[string]int{}, conns: map[*pgx.Conn]*invocation{}}
+	tr.Tracer = &sandbox.Tracer{Run: r.Run, Sent: tr.sent, Received: tr.received}
+	return tr
 }
 
 // markTxSQL marks the handler's transaction. The triggers record every write without this mark.
@@ -81,9 +81,9 @@ func (tr *tracer) handle(ctx context.Context, tx pgx.Tx, ms []*consumer.Message,
 			if !returned {
 				inv.panicked = handlerFrames(string(debug.Stack()))
 			}
-			close(inv.returned)
+			close(inv.Returned)
 		}()
-		if err = call(ctx); err == nil && inv.conn.PgConn().TxStatus() == 'T' {
+		if err = call(ctx); err == nil && inv.Conn.PgConn().TxStatus() == 'T' {
 			txguard.QueueEvents(tx)
 			_, err = tx.Exec(ctx, flushSQL)
 		}
@@ -106,10 +106,9 @@ func handlerFrames(stack string) string {
 }
 
 func (tr *tracer) begin(ms []*consumer.Message) *invocation {
-	id, _, _ := goroutines.Current()
+	inv := &invocation{Invocation: sandbox.NewInvocation(tr.delayGoroutines)}
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	inv := &invocation{goroutine: id, returned: make(chan struct{})}
 	for _, m := range ms {
 		inv.ids = append(inv.ids, m.ID)
 		inv.indexes = append(inv.indexes, tr.source.indexOf(m))
@@ -137,11 +136,11 @@ func (tr *tracer) invocations() []*invocation {
 // stuck returns the stack traces of handlers that have not returned.
 func (tr *tracer) stuck() (text string) {
 	for _, inv := range tr.invocations() {
-		if syncutil.Closed(inv.returned) {
+		if syncutil.Closed(inv.Returned) {
 			continue
 		}
 		for _, trace := range goroutines.Traces() {
-			if goroutines.ID(trace) == inv.goroutine {
+			if goroutines.ID(trace) == inv.Goroutine {
 				text += "\n\nThe handler of " + inv.ids[0] + " has not returned:\n\n" + indent(handlerFrames(trace))
 			}
 		}
@@ -152,7 +151,7 @@ func (tr *tracer) stuck() (text string) {
 func (tr *tracer) disconnect(inv *invocation) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	delete(tr.conns, inv.conn)
+	delete(tr.conns, inv.Conn)
 }
 
 // invocationOf attributes a statement to an invocation: by connection, then by context, then by the
@@ -162,13 +161,13 @@ func (tr *tracer) invocationOf(ctx context.Context, conn *pgx.Conn, sql string, 
 	defer tr.mu.Unlock()
 	inv, _ := ctx.Value(invocationKey{}).(*invocation)
 	if sql == markTxSQL {
-		inv.conn = conn
+		inv.Conn = conn
 		tr.conns[conn] = inv
 	}
 	if own := tr.conns[conn]; own != nil {
 		return own
 	}
-	if n := len(tr.all); inv == nil && n > 0 && tr.all[n-1].goroutine == by {
+	if n := len(tr.all); inv == nil && n > 0 && tr.all[n-1].Goroutine == by {
 		return tr.all[n-1]
 	}
 	return inv
@@ -176,15 +175,13 @@ func (tr *tracer) invocationOf(ctx context.Context, conn *pgx.Conn, sql string, 
 
 // sent records a statement and calls the statement hook.
 func (tr *tracer) sent(ctx context.Context, conn *pgx.Conn, sql string) {
-	id, at, by := goroutines.Current()
+	_, _, by := goroutines.Current()
 	inv := tr.invocationOf(ctx, conn, sql, by)
 	if inv == nil || strings.HasPrefix(sql, settingPrefix) {
 		return
 	}
-	if id != inv.goroutine && tr.delayGoroutines {
-		inv.waitForReturn(ctx)
-	}
-	if inv.record(id, at, conn, sql) && tr.statement != nil {
+	s := inv.Record(conn, sql)
+	if isInTx(s) && tr.statement != nil {
 		tr.statement(ctx, inv, conn)
 	}
 }
@@ -196,44 +193,4 @@ func (tr *tracer) received(conn *pgx.Conn, err error) {
 	if inv != nil && tr.result != nil {
 		tr.result(inv, err)
 	}
-}
-
-// TraceQueryStart implements pgx.QueryTracer.
-func (tr *tracer) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
-	tr.sent(ctx, conn, data.SQL)
-	return tr.Tracer.TraceQueryStart(ctx, conn, data)
-}
-
-// TraceQueryEnd implements pgx.QueryTracer.
-func (tr *tracer) TraceQueryEnd(_ context.Context, conn *pgx.Conn, data pgx.TraceQueryEndData) {
-	tr.received(conn, data.Err)
-}
-
-// TraceBatchStart implements pgx.BatchTracer.
-func (tr *tracer) TraceBatchStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
-	for _, q := range data.Batch.QueuedQueries {
-		tr.sent(ctx, conn, q.SQL)
-	}
-	return ctx
-}
-
-// TraceBatchQuery implements pgx.BatchTracer.
-func (tr *tracer) TraceBatchQuery(_ context.Context, conn *pgx.Conn, data pgx.TraceBatchQueryData) {
-	tr.received(conn, data.Err)
-}
-
-// TraceBatchEnd implements pgx.BatchTracer. Only this callback sees a lock timeout during prepare.
-func (tr *tracer) TraceBatchEnd(_ context.Context, conn *pgx.Conn, data pgx.TraceBatchEndData) {
-	tr.received(conn, data.Err)
-}
-
-// TraceCopyFromStart implements pgx.CopyFromTracer.
-func (tr *tracer) TraceCopyFromStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceCopyFromStartData) context.Context {
-	tr.sent(ctx, conn, "copy "+data.TableName.Sanitize()+" from stdin")
-	return ctx
-}
-
-// TraceCopyFromEnd implements pgx.CopyFromTracer.
-func (tr *tracer) TraceCopyFromEnd(_ context.Context, conn *pgx.Conn, data pgx.TraceCopyFromEndData) {
-	tr.received(conn, data.Err)
 }

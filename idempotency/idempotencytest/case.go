@@ -6,7 +6,6 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"os"
 	"testing"
 	"time"
 
@@ -81,13 +80,9 @@ type Env struct {
 	Schema string
 }
 
-func (c Case) withDefaults() Case {
-	c.DatabaseURL = cmp.Or(c.DatabaseURL, os.Getenv("DATABASE_URL"))
-	c.Timeout = cmp.Or(c.Timeout, 30*time.Second)
-	if c.Config.Tenant == nil {
-		c.Config.Tenant = func(*http.Request) string { return "idempotencytest" }
-	}
-	return c
+func (c Case) sandboxConfig() sandbox.Config {
+	return sandbox.Config{Kit: "idempotencytest", DatabaseURL: c.DatabaseURL, Setup: c.Setup, Migrate: c.Migrate,
+		Ignore: c.Ignore, HTTP: c.HTTP, FailOnStepWarnings: c.FailOnStepWarnings, Timeout: c.Timeout}
 }
 
 func (c Case) validate() error {
@@ -95,31 +90,26 @@ func (c Case) validate() error {
 	if c.Handler == nil || c.Request == nil {
 		v.Addf("Handler and Case.Request are required")
 	}
-	if c.Setup == "" && c.Migrate == nil {
-		v.Addf("Setup or Case.Migrate is required")
-	}
 	if c.Config.Fingerprint != nil && c.Changed == nil {
 		v.Addf("Changed is required with Config.Fingerprint")
 	}
-	if c.DatabaseURL == "" {
-		v.Check("DatabaseURL", sandbox.ErrNoDatabase)
-	}
-	v.NotNegative("Timeout", int64(c.Timeout))
+	c.sandboxConfig().Validate(&v)
 	return v.Err()
 }
 
-func (c Case) changedRequest(t *testing.T) *http.Request {
+func (r *run) changedRequest() *http.Request {
+	c := r.fixture.Case
 	if c.Changed != nil {
 		return c.Changed()
 	}
-	r := c.Request()
-	body, err := io.ReadAll(cmp.Or[io.ReadCloser](r.Body, http.NoBody))
-	check(t, err)
+	request := c.Request()
+	body, err := io.ReadAll(cmp.Or[io.ReadCloser](request.Body, http.NoBody))
+	r.Check(err)
 	if i := bytes.LastIndexAny(body, "0123456789"); i >= 0 && c.Config.Key == nil { // otherwise it could be part of the key
 		body[i] ^= 1
 	} else {
-		r.URL.RawQuery += "&changed=1"
+		request.URL.RawQuery += "&changed=1"
 	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	return r
+	request.Body = io.NopCloser(bytes.NewReader(body))
+	return request
 }

@@ -1,7 +1,6 @@
 package idempotencytest
 
 import (
-	"context"
 	"net/http"
 	"slices"
 	"testing"
@@ -14,8 +13,7 @@ import (
 // fixture is the state shared by one call of Run.
 type fixture struct {
 	Case
-	db      *sandbox.DB
-	ignored tables.Ignored
+	db *sandbox.DB
 
 	// Set by runBaseline.
 	baseline      tables.Schema
@@ -32,25 +30,14 @@ const markSQL = `create function %[1]s.mark() returns trigger language plpgsql a
 begin perform set_config('ackafter_test.inside', '1', true); return null; end $$;
 create trigger mark before insert on %[1]s.api_idempotency execute function %[1]s.mark()`
 
-func newFixture(t *testing.T, c Case) *fixture {
-	t.Helper()
-	fx := &fixture{Case: c, ignored: tables.Ignored{}}
-	for _, name := range c.Ignore {
-		fx.ignored[name] = true
-	}
-	fx.db = sandbox.Open(t, sandbox.Config{DatabaseURL: c.DatabaseURL, Setup: c.Setup, Migrate: c.Migrate, Timeout: c.Timeout})
-	return fx
-}
-
 // newRun returns a run with new tables and no keys. Only one run may be in use at a time.
 func (fx *fixture) newRun(t *testing.T) *run {
 	t.Helper()
-	db := fx.db.NewRun(t)
-	ctx, cancel := context.WithTimeout(t.Context(), fx.Timeout)
-	t.Cleanup(cancel)
-	r := &run{fixture: fx, t: t, ctx: ctx, db: db, provider: &sandbox.Provider{Service: fx.HTTP}}
-	r.tracer = &sandbox.Tracer{Run: r.db}
-	t.Cleanup(r.tracer.Close)
+	return fx.runIn(fx.db.NewRun(t))
+}
+
+func (fx *fixture) runIn(db *sandbox.Run) *run {
+	r := &run{Run: db, fixture: fx}
 	r.exec("delete from %s.api_idempotency")
 	return r
 }
@@ -62,46 +49,43 @@ func (fx *fixture) runBaseline(t *testing.T) {
 	r := fx.newRun(t)
 	r.exec(markSQL)
 	initial := r.snapshot()
-	tr := r.newTracer()
-	first := r.send(r.newTracedServer(tr), fx.Request())
-	fx.statements, fx.spawns = tr.observed()
+	server := r.newServer()
+	first := r.send(server, fx.Request())
+	seen := server.observed()
+	fx.statements = seen.statements
+	fx.spawns = seen.spawns
 	fx.baseline = r.snapshot()
 	fx.status = first.Code
-	if r.count("select count(*) from "+fx.db.Schema+".api_idempotency where idempotency_key !~ '^generated-'") == 0 {
+	if r.Count("select count(*) from "+fx.db.Schema+".api_idempotency where idempotency_key !~ '^generated-'") == 0 {
 		t.Fatalf("the request stored no key. The route must use Env.Keys, and Case.Request must have a key and succeed. The response was:\n\n%s", describe(first))
 	}
 	r.requireNoStrayWrites()
-	if tables.Diff(initial, fx.baseline, fx.ignored) == "" {
+	if tables.Diff(initial, fx.baseline, fx.db.Ignored) == "" {
 		t.Fatal("the handler changes no row and has no event or step. It must use the request's transaction and unqualified table names.")
 	}
 	if fx.Events != nil {
-		events, err := r.db.Events(r.ctx)
-		check(t, err)
-		fx.Events(t, events)
+		fx.Events(t, r.Events())
 	}
-	if report := r.tracer.CheckStepWarnings(); fx.FailOnStepWarnings && report != "" {
+	if report := r.CheckStepWarnings(); report != "" {
 		t.Fatal(report)
 	}
-	fx.provider = r.provider
+	fx.provider = r.Provider
 	fx.findVariations(t, first.Header(), from)
 }
 
 // findVariations repeats the baseline run, to learn which columns and headers differ harmlessly.
 func (fx *fixture) findVariations(t *testing.T, first http.Header, from time.Time) {
 	t.Helper()
-	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // so that time.Now().Unix() differs
-	r := fx.newRun(t)
-	_, err := fx.db.Admin.Exec(r.ctx, tables.AdvanceSequencesSQL(), r.db.Schema)
-	check(t, err)
+	r := fx.runIn(fx.db.NewSecondRun(t, time.Now()))
 	for name, values := range r.send(r.newServer(), fx.Request()).Header() {
 		if slices.Equal(values, first[name]) {
 			fx.stableHeaders = append(fx.stableHeaders, name)
 		}
 	}
 	r.requireStableKeys(fx.provider)
-	fx.stableCalls = slices.Equal(contents(r.provider), contents(fx.provider))
-	for _, d := range tables.Differences(fx.baseline, r.snapshot(), fx.ignored) {
-		fx.ignored[d.Column.Name] = d.Harmless(from, time.Now())
+	fx.stableCalls = slices.Equal(contents(r.Provider), contents(fx.provider))
+	for _, d := range tables.Differences(fx.baseline, r.snapshot(), fx.db.Ignored) {
+		fx.db.Ignored[d.Column.Name] = d.Harmless(from, time.Now())
 	}
 	r.requireBaseline("No fault was injected, so the handler is not deterministic. List columns that may differ in Case.Ignore.")
 }

@@ -18,17 +18,24 @@
 //	changed_after_rollback  a different request does not commit with the step results of a failed one
 package idempotencytest
 
-import "testing"
+import (
+	"net/http"
+	"testing"
+
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
+)
 
 // Run runs the scenarios of the package documentation as sequential subtests. It calls the handler
 // directly, without a network, and needs PostgreSQL; see Case.DatabaseURL.
 func Run(t *testing.T, c Case) {
 	t.Helper()
-	c = c.withDefaults()
 	if err := c.validate(); err != nil {
 		t.Fatal(err)
 	}
-	fx := newFixture(t, c)
+	if c.Config.Tenant == nil {
+		c.Config.Tenant = func(*http.Request) string { return "idempotencytest" }
+	}
+	fx := &fixture{Case: c, db: sandbox.Open(t, c.sandboxConfig())}
 	fx.runBaseline(t)
 	for _, scenario := range []struct {
 		name string
@@ -59,12 +66,5 @@ func Run(t *testing.T, c Case) {
 	}
 	if callsProvider && fx.stableCalls {
 		t.Run("changed_after_rollback", func(t *testing.T) { changedAfterRollback(t, fx) })
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatalf("idempotencytest: %v", err)
 	}
 }

@@ -1,7 +1,6 @@
 package idempotencytest
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -22,21 +21,16 @@ func ownKeyedCalls(p *sandbox.Provider) (calls []call) {
 	return calls
 }
 
-// contents returns the URL and body of each call in a step, without the step's key.
-func contents(p *sandbox.Provider) (sent []string) {
-	for _, c := range p.Calls() {
-		if c.InStep {
-			sent = append(sent, strings.ReplaceAll(fmt.Sprintf("%s %s %s", c.Method, c.URL, c.Content), c.Step.Key, ""))
-		}
-	}
-	return sent
+// contents describes the calls that were made in a step.
+func contents(p *sandbox.Provider) []string {
+	return sandbox.Contents(slices.DeleteFunc(p.Calls(), func(c sandbox.Call) bool { return !c.InStep }))
 }
 
 // requireStableKeys compares the calls of two runs of the same request.
 func (r *run) requireStableKeys(first *sandbox.Provider) {
-	for _, c := range ownKeyedCalls(r.provider) {
+	for _, c := range ownKeyedCalls(r.Provider) {
 		if c.key == "" || !slices.Contains(ownKeyedCalls(first), c) {
-			r.t.Fatalf("the handler calls a service with no key, or with one that changes between attempts:\n\n    %s\n    Idempotency-Key: %s\n\n"+
+			r.T.Fatalf("the handler calls a service with no key, or with one that changes between attempts:\n\n    %s\n    Idempotency-Key: %s\n\n"+
 				"A retry would repeat its effect. Make the call a step, and send the key that steps.Do passes to it.", c.target, c.key)
 		}
 	}
@@ -44,12 +38,10 @@ func (r *run) requireStableKeys(first *sandbox.Provider) {
 
 // providerResponseLost has no baseline to compare with, because the request may fail.
 func providerResponseLost(r *run) {
-	r.provider.LoseResponses = true
+	r.Provider.LoseResponses = true
 	r.send(r.newServer(), r.fixture.Request())
-	report, err := r.provider.CheckLost(r.ctx, r.db)
-	check(r.t, err)
-	if report != "" {
-		r.t.Fatal(report)
+	if report := r.CheckLost(); report != "" {
+		r.T.Fatal(report)
 	}
 }
 
@@ -57,27 +49,27 @@ func providerResponseLost(r *run) {
 // would get other content. That request must not commit with the results of the first.
 func changedAfterRollback(t *testing.T, fx *fixture) {
 	alone := fx.newRun(t)
-	alone.send(alone.newServer(), fx.changedRequest(t))
+	alone.send(alone.newServer(), alone.changedRequest())
 	alone.close()
-	needed := contents(alone.provider)
+	needed := contents(alone.Provider)
 	if len(needed) == 0 || slices.Equal(needed, contents(fx.provider)) {
 		return
 	}
 	r := fx.newRun(t)
 	server := r.newServer()
 	r.sendAndRefuseCommit(server)
-	earlier := contents(r.provider)
-	if len(earlier) == 0 || r.count("select count(to_regclass($1))", r.db.StepsTable()) == 0 {
+	earlier := contents(r.Provider)
+	if len(earlier) == 0 || !r.HasSteps() {
 		return // the steps.Store was not made from Env.Pool
 	}
-	if r.count("select count(input_hash) from "+r.db.StepsTable()) > 0 {
+	if r.Count("select count(input_hash) from "+r.StepsTable()) > 0 {
 		return // with Input, the handler decides which changes matter
 	}
-	w := r.send(server, fx.changedRequest(t))
+	w := r.send(server, r.changedRequest())
 	if w.Code >= http.StatusBadRequest && fx.Config.Key == nil {
-		w = r.send(server, withOtherKey(fx.changedRequest(t)))
+		w = r.send(server, withOtherKey(r.changedRequest()))
 	}
-	if w.Code < http.StatusBadRequest && len(contents(r.provider)) == len(earlier) {
+	if w.Code < http.StatusBadRequest && len(contents(r.Provider)) == len(earlier) {
 		t.Fatalf("A request was rolled back after this call:\n\n    %.500s\n\nA different request then succeeded with its result, without calling:\n\n    %.500s\n\n"+
 			"Pass the values that the call depends on to steps.Do with steps.Input.", strings.Join(earlier, "\n    "), strings.Join(needed, "\n    "))
 	}

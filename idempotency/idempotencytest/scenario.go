@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"time"
 )
 
 func equalReplay(r *run) {
@@ -17,9 +16,9 @@ func equalReplay(r *run) {
 		switch want, got := first.Header()[name], replay.Header()[name]; {
 		case slices.Equal(want, got):
 		case got == nil || name == "Set-Cookie":
-			r.t.Logf("the header %s is not replayed; unless it is a credential, list it in Config.Headers", name)
+			r.T.Logf("the header %s is not replayed; unless it is a credential, list it in Config.Headers", name)
 		default:
-			r.t.Errorf("the header %s is %q in the first response and %q in the replay", name, want, got)
+			r.T.Errorf("the header %s is %q in the first response and %q in the replay", name, want, got)
 		}
 	}
 }
@@ -42,27 +41,24 @@ func lostResponse(r *run) {
 	server := r.newServer()
 	ctx, cancel := context.WithCancel(request.Context())
 	defer cancel()
-	r.start(server, disconnected{httptest.NewRecorder(), cancel}, request.WithContext(ctx))()
+	_, wait := r.start(server, disconnected{httptest.NewRecorder(), cancel}, request.WithContext(ctx))
+	wait()
 	r.requireEqual(r.send(r.newServer(), r.fixture.Request()), r.send(server, r.fixture.Request()))
 }
 
 // race locks the keys until both requests wait for them.
 func race(r *run) {
-	lock, err := r.fixture.db.Admin.Begin(r.ctx)
-	check(r.t, err)
-	defer func() { _ = lock.Rollback(r.ctx) }()
-	_, err = lock.Exec(r.ctx, "lock table "+r.fixture.db.Schema+".api_idempotency in exclusive mode")
-	check(r.t, err)
+	lock, err := r.DB.Admin.Begin(r.Ctx)
+	r.Check(err)
+	defer func() { _ = lock.Rollback(r.Ctx) }()
+	_, err = lock.Exec(r.Ctx, "lock table "+r.DB.Schema+".api_idempotency in exclusive mode")
+	r.Check(err)
 	a := httptest.NewRecorder()
 	b := httptest.NewRecorder()
-	waitA := r.start(r.newServer(), a, r.fixture.Request())
-	waitB := r.start(r.newServer(), b, r.fixture.Request())
-	const waiting = `select count(*) from pg_stat_activity where application_name = $1 and wait_event_type = 'Lock'`
-	// A middleware may hold back or reject the second request, so the wait is limited.
-	for end := time.Now().Add(r.fixture.Timeout / 4); r.count(waiting, r.db.Schema) < 2 && time.Now().Before(end); {
-		time.Sleep(2 * time.Millisecond)
-	}
-	check(r.t, lock.Rollback(r.ctx))
+	_, waitA := r.start(r.newServer(), a, r.fixture.Request())
+	_, waitB := r.start(r.newServer(), b, r.fixture.Request())
+	r.AwaitBlocked(2, r.DB.Timeout/4, nil) // a middleware may hold back or reject the second request, so the wait is limited
+	r.Check(lock.Rollback(r.Ctx))
 	waitA()
 	waitB()
 	r.requireEqual(a, b)
@@ -71,12 +67,12 @@ func race(r *run) {
 func changedPayload(r *run) {
 	server := r.newServer()
 	r.send(server, r.fixture.Request())
-	if w := r.send(server, r.fixture.changedRequest(r.t)); w.Code < http.StatusBadRequest || w.Header().Get("Idempotent-Replayed") != "" {
-		r.t.Fatalf("A different request with the same key was not rejected:\n\n%s\nCheck that Config.Fingerprint covers the change.", describe(w))
+	if w := r.send(server, r.changedRequest()); w.Code < http.StatusBadRequest || w.Header().Get("Idempotent-Replayed") != "" {
+		r.T.Fatalf("A different request with the same key was not rejected:\n\n%s\nCheck that Config.Fingerprint covers the change.", describe(w))
 	}
 }
 
-func (r *run) sendAndRefuseCommit(server http.Handler) *httptest.ResponseRecorder {
+func (r *run) sendAndRefuseCommit(server *server) *httptest.ResponseRecorder {
 	r.exec(`create function %[1]s.reject() returns trigger language plpgsql as $$
 begin raise serialization_failure using message = 'injected commit failure'; end $$;
 create constraint trigger reject after insert on %[1]s.api_idempotency initially deferred for each row execute function %[1]s.reject()`)
@@ -89,7 +85,7 @@ func commitRefused(r *run) {
 	server := r.newServer()
 	w := r.sendAndRefuseCommit(server)
 	if w.Code < http.StatusBadRequest {
-		r.t.Fatalf("The client was told of a success that was rolled back:\n\n%s\nWrite to the ResponseWriter that the middleware provides.", describe(w))
+		r.T.Fatalf("The client was told of a success that was rolled back:\n\n%s\nWrite to the ResponseWriter that the middleware provides.", describe(w))
 	}
 	r.requireEqual(r.send(server, r.fixture.Request()), r.send(server, r.fixture.Request()))
 }

@@ -7,20 +7,22 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
-	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // lateGoroutine ignores the response, because waiting for the goroutines may exceed the handler's timeout.
 func lateGoroutine(r *run) {
-	tr := r.newTracer()
-	tr.watch = true
-	r.send(r.newTracedServer(tr), r.fixture.Request())
-	late := tr.lateStatements()
+	server := r.newServer()
+	server.watch = true
+	r.send(server, r.fixture.Request())
+	var late []string
+	for _, s := range server.observed().late {
+		late = append(late, s.SQL+"\n    (by a goroutine started in "+string(s.At)+")")
+	}
 	if len(late) > 0 {
-		r.t.Fatalf("the handler returns before its goroutine has finished. This was then sent through its transaction:\n\n    %s\n\n"+
+		r.T.Fatalf("the handler returns before its goroutine has finished. This was then sent through its transaction:\n\n    %s\n\n"+
 			"In production the statement is lost. Wait for the goroutine with errgroup or a sync.WaitGroup.", strings.Join(late, "\n    "))
 	}
 	r.requireNoStrayWrites()
@@ -53,15 +55,15 @@ func twoRequestsAtOnce(t *testing.T, fx *fixture, pauses []int) {
 		if !succeeded {
 			continue // a correct handler may reject the loser of a race
 		}
-		diff := tables.Diff(serial, result, fx.ignored)
+		diff := tables.Diff(serial, result, fx.db.Ignored)
 		if diff == "" {
 			continue
 		}
 		reversed := fx.newRun(t).serveInTurn(withOtherKey(fx.Request()), fx.Request())
-		if tables.Diff(reversed, result, fx.ignored) == "" {
+		if tables.Diff(reversed, result, fx.db.Ignored) == "" {
 			continue
 		}
-		if unstable := tables.Diff(serial, inOrder(), fx.ignored); unstable != "" {
+		if unstable := tables.Diff(serial, inOrder(), fx.db.Ignored); unstable != "" {
 			t.Logf("races cannot be detected, because the result of two requests varies. List these columns in Case.Ignore:\n\n%s", unstable)
 			return
 		}
@@ -83,47 +85,17 @@ func (r *run) serveInTurn(requests ...*http.Request) tables.Schema {
 // interleave serves the second request after n statements of the first, until it ends or waits for a lock.
 func (r *run) interleave(n int) (result tables.Schema, succeeded bool) {
 	defer r.close()
-	held := make(chan struct{})
-	resume := make(chan struct{})
-	tr := r.newTracer()
-	tr.pauseAt = n
-	tr.pause = func() {
-		close(held)
-		select {
-		case <-resume:
-		case <-r.ctx.Done():
-		}
-	}
-	first, firstDone := notifying(r.newTracedServer(tr))
-	second, secondDone := notifying(r.newServer())
+	first := r.newServer()
+	first.pause = sandbox.NewPause()
+	first.pauseAt = n
 	a := httptest.NewRecorder()
 	b := httptest.NewRecorder()
-	waitA := r.start(first, a, r.fixture.Request())
-	select {
-	case <-held:
-	case <-firstDone: // it sent fewer statements this time
-	case <-r.ctx.Done():
-	}
-	waitB := r.start(second, b, withOtherKey(r.fixture.Request()))
-	const blocked = `select count(*) from pg_stat_activity where application_name = $1 and wait_event_type = 'Lock'`
-	// The second request may also wait for a mutex, so the wait is limited.
-	end := time.Now().Add(r.fixture.Timeout / 4)
-	for time.Now().Before(end) && r.count(blocked, r.db.Schema) == 0 {
-		if syncutil.ClosedWithin(secondDone, 2*time.Millisecond) {
-			break
-		}
-	}
-	close(resume)
+	finishedA, waitA := r.start(first, a, r.fixture.Request())
+	first.pause.Await(finishedA)
+	finishedB, waitB := r.start(r.newServer(), b, withOtherKey(r.fixture.Request()))
+	r.AwaitBlocked(1, r.DB.Timeout/4, finishedB) // the second request may also wait for a mutex, so the wait is limited
+	first.pause.Resume()
 	waitA()
 	waitB()
 	return r.snapshot(), max(a.Code, b.Code) < http.StatusBadRequest
-}
-
-// notifying returns a handler for one request, and a channel that is closed when it has been served.
-func notifying(server http.Handler) (http.Handler, <-chan struct{}) {
-	done := make(chan struct{})
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		defer close(done)
-		server.ServeHTTP(w, r)
-	}), done
 }

@@ -29,8 +29,8 @@ var idempotencyMutants = []mutant{
 		"if len(names) == 0 {", "if len(names) >= 0 {", "./idempotency/idempotencytest", "BothKits/.*/refuse"},
 	{"kits: a goroutine may use a request's transaction late", "idempotency/idempotencytest/scenario_concurrency.go",
 		"if len(late) > 0 {", "if len(late) < 0 {", "./idempotency/idempotencytest", "SubtleDefects/late_tx"},
-	{"kits: two requests never overlap", "idempotency/idempotencytest/tracer.go",
-		"if tr.pause != nil && n == tr.pauseAt {", "if tr.pause != nil && n < 0 {", "./idempotency/idempotencytest", "SubtleDefects/read_then_write"},
+	{"kits: two requests never overlap", "idempotency/idempotencytest/server.go",
+		"if s.pause != nil && n == s.pauseAt {", "if s.pause != nil && n < 0 {", "./idempotency/idempotencytest", "SubtleDefects/read_then_write"},
 	{"kits: a changed request may reuse a step", "idempotency/idempotencytest/provider.go",
-		"withOtherKey(fx.changedRequest(t))", "fx.changedRequest(t)", "./idempotency/idempotencytest", "SubtleDefects/order_without_input"},
+		"withOtherKey(r.changedRequest())", "r.changedRequest()", "./idempotency/idempotencytest", "SubtleDefects/order_without_input"},
 }

@@ -1,13 +1,16 @@
-// Package sandbox gives the test kits consumertest and idempotencytest temporary schemas, and reads the
-// rows, events and steps that a handler has left in them.
+// Package sandbox gives the test kits consumertest and idempotencytest temporary schemas, records the
+// statements and requests of a handler, and reads the rows, events and steps that it has left.
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	_ "embed" // for triggers.sql
 	"errors"
 	"fmt"
+	"net/http"
+	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -18,22 +21,45 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/validate"
 	"github.com/ackafter/ackafter/migrations"
 )
 
 // Config holds the fields that the Case types of both kits have in common.
 type Config struct {
+	Kit                string // the package's name, for errors
 	DatabaseURL, Setup string
 	Migrate            func(context.Context, *pgxpool.Pool) error
+	Ignore             []string
+	HTTP               http.Handler
+	FailOnStepWarnings bool
 	Timeout            time.Duration
+}
+
+func (c Config) withDefaults() Config {
+	c.DatabaseURL = cmp.Or(c.DatabaseURL, os.Getenv("DATABASE_URL"))
+	c.Timeout = cmp.Or(c.Timeout, 30*time.Second)
+	return c
+}
+
+// Validate adds the errors of c to v.
+func (c Config) Validate(v *validate.Errors) {
+	if c.Setup == "" && c.Migrate == nil {
+		v.Addf("Setup or Case.Migrate is required to create the handler's tables")
+	}
+	if c.withDefaults().DatabaseURL == "" {
+		v.Check("DatabaseURL", errNoDatabase)
+	}
+	v.NotNegative("Timeout", int64(c.Timeout))
 }
 
 // setupTimeout limits creating and dropping schemas. A short Timeout is meant for the handler, and
 // must not fail the test on a busy server.
 func (c Config) setupTimeout() time.Duration { return max(c.Timeout, 30*time.Second) }
 
-// ErrNoDatabase explains an empty Config.DatabaseURL.
-var ErrNoDatabase = errors.New(`no database: set Case.DatabaseURL or the environment variable DATABASE_URL.
+// errNoDatabase explains an empty Config.DatabaseURL.
+var errNoDatabase = errors.New(`no database: set Case.DatabaseURL or the environment variable DATABASE_URL.
 Use any PostgreSQL 13 or later in which the role may create schemas, for example:
 
     docker run -d --rm -p 5432:5432 -e POSTGRES_PASSWORD=test postgres:17
@@ -45,6 +71,8 @@ type DB struct {
 	Admin  *pgxpool.Pool // for setup and inspection
 	Schema string        // holds ackafter's tables and the triggers, for all runs
 	Path   []string      // schemas of extensions, which the handler's SQL may use
+	// Ignored begins as Config.Ignore. The kits add the columns that differ harmlessly, before any parallel run.
+	Ignored tables.Ignored
 
 	runs atomic.Int32
 }
@@ -63,7 +91,10 @@ const maxAdmins = 8
 // Open creates the shared schema. All schemas are dropped when the test ends.
 func Open(t *testing.T, c Config) *DB {
 	t.Helper()
-	db := &DB{Config: c}
+	db := &DB{Config: c.withDefaults(), Ignored: tables.Ignored{}}
+	for _, name := range c.Ignore {
+		db.Ignored[name] = true
+	}
 	db.Schema = schemaPrefix + strconv.FormatInt(time.Now().Unix(), 16) + "_" + strings.ToLower(rand.Text()[:8])
 	db.connect(t)
 	ctx, cancel := context.WithTimeout(t.Context(), c.setupTimeout())
@@ -98,9 +129,9 @@ func (db *DB) connect(t *testing.T) {
 	defer cancel()
 	rows, _ := db.Admin.Query(ctx, extensionsSQL)
 	var schema string
-	var tables bool
-	if _, err := pgx.ForEachRow(rows, []any{&schema, &tables}, func() error {
-		if tables {
+	var hasTables bool
+	if _, err := pgx.ForEachRow(rows, []any{&schema, &hasTables}, func() error {
+		if hasTables {
 			t.Logf("search_path omits the schema %s, whose tables the test might change. "+
 				"To use an extension in it, run the tests in a separate database.", schema)
 		} else {
@@ -161,7 +192,7 @@ func (db *DB) NewRun(t *testing.T) *Run {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), db.setupTimeout())
 	defer cancel()
-	r := db.OpenRun(ctx, t, db.runSchema(db.runs.Add(1)))
+	r := db.OpenRun(t, db.runSchema(db.runs.Add(1)))
 	if _, err := db.Admin.Exec(ctx, "create schema "+r.Schema); err != nil {
 		t.Fatalf("create a schema; the role needs the create privilege on the database: %v", err)
 	}
@@ -180,6 +211,16 @@ func (db *DB) NewRun(t *testing.T) *Run {
 		t.Fatalf("attach the triggers: %v", err)
 	}
 	r.Pool.Reset() // free its connections for other runs
+	r.StartTimeout()
+	return r
+}
+
+// NewSecondRun is NewRun for a run whose clock and sequences differ from those of one that ended at the given time.
+func (db *DB) NewSecondRun(t *testing.T, ended time.Time) *Run {
+	t.Helper()
+	time.Sleep(time.Until(ended.Truncate(time.Second).Add(time.Second))) // so that time.Now().Unix() differs
+	r := db.NewRun(t)
+	r.Exec(tables.AdvanceSequencesSQL(), r.Schema)
 	return r
 }
 

@@ -1,7 +1,6 @@
 package sandbox
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,11 +21,12 @@ const (
 )
 
 // Events returns the run's committed events in order, followed by the scheduled ones.
-func (r *Run) Events(ctx context.Context) ([]outbox.Event, error) {
+func (r *Run) Events() []outbox.Event {
+	r.T.Helper()
 	const columns = `seq, id, destination, aggregatetype, coalesce(aggregateid, ''), type, payload, header_keys, header_values`
-	rows, _ := r.db.Admin.Query(ctx, fmt.Sprintf(`select null::timestamptz, %[1]s from %[2]s.outbox where run = $1
-union all select not_before, %[1]s from %[2]s.outbox_scheduled where run = $1 order by 1 nulls first, 2`, columns, r.db.Schema), r.Schema)
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (e outbox.Event, err error) {
+	rows, _ := r.DB.Admin.Query(r.Ctx, fmt.Sprintf(`select null::timestamptz, %[1]s from %[2]s.outbox where run = $1
+union all select not_before, %[1]s from %[2]s.outbox_scheduled where run = $1 order by 1 nulls first, 2`, columns, r.DB.Schema), r.Schema)
+	events, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (e outbox.Event, err error) {
 		var names []string
 		var values [][]byte
 		err = row.Scan((*zeronull.Timestamptz)(&e.NotBefore), nil, &e.ID, &e.Destination, &e.Topic, &e.Key, &e.Type, &e.Body, &names, &values)
@@ -35,17 +35,16 @@ union all select not_before, %[1]s from %[2]s.outbox_scheduled where run = $1 or
 		}
 		return e, err
 	})
+	r.Check(err)
+	return events
 }
 
 // Effects returns the run's events and steps as two tables. It omits what differs between correct
 // runs: event IDs, trace context, and the results of steps, which the provider chooses.
-func (r *Run) Effects(ctx context.Context) (tables.Schema, error) {
-	events, err := r.Events(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("read the events: %w", err)
-	}
+func (r *Run) Effects() tables.Schema {
+	r.T.Helper()
 	written := newTable(eventsTable, "topic", "key", "type", "body", "headers", "destination")
-	for _, e := range events {
+	for _, e := range r.Events() {
 		var headers []string
 		for _, h := range e.Headers {
 			if !slices.Contains([]string{origin.Header, "traceparent", "tracestate", "baggage"}, h.Key) {
@@ -56,16 +55,19 @@ func (r *Run) Effects(ctx context.Context) (tables.Schema, error) {
 		written.Rows = append(written.Rows, []string{e.Topic, e.Key, e.Type, tables.Mask(e.Body), strings.Join(headers, ", "), e.Destination})
 	}
 	called := newTable(stepsTable, "scope", "id", "step", "state")
-	name := r.StepsTable()
-	var exists bool
-	if err = r.db.Admin.QueryRow(ctx, "select to_regclass($1) is not null", name).Scan(&exists); exists {
-		rows, _ := r.db.Admin.Query(ctx, "select array[scope, scope_id, step, state::text] from "+name)
+	if r.HasSteps() {
+		rows, _ := r.DB.Admin.Query(r.Ctx, "select array[scope, scope_id, step, state::text] from "+r.StepsTable())
+		var err error
 		called.Rows, err = pgx.CollectRows(rows, pgx.RowTo[[]string])
+		r.Check(err)
 	}
-	return tables.Schema{written, called}, err
+	return tables.Schema{written, called}
 }
 
-// StepsTable returns the name of the run's table of steps, which exists once a steps.Store was made.
+// HasSteps reports whether a steps.Store was made from a pool of the run.
+func (r *Run) HasSteps() bool { return r.Count("select count(to_regclass($1))", r.StepsTable()) > 0 }
+
+// StepsTable returns the name of the run's table of steps, which exists if [Run.HasSteps].
 func (r *Run) StepsTable() string { return r.Schema + stepsSuffix + ".steps" }
 
 func newTable(name string, columns ...string) *tables.Table {

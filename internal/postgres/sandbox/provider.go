@@ -21,9 +21,9 @@ import (
 // Provider is the transport of Env.HTTP. It records the requests and serves them in process. It is safe
 // for concurrent use once its exported fields are set.
 type Provider struct {
-	Service       http.Handler // nil responds with {}
-	LoseResponses bool         // to the POST and PATCH requests of steps that have keys
+	LoseResponses bool // to the POST and PATCH requests of steps that have keys
 
+	service  http.Handler // nil responds with {}
 	mu       sync.Mutex
 	calls    []Call
 	lostKeys []string
@@ -51,6 +51,21 @@ func (c Call) Mentions(id string) bool {
 	return id != "" && strings.Contains(fmt.Sprintln(c.URL, c.Header, c.Content), id)
 }
 
+// Target returns "POST https://mail.example/send".
+func (c Call) Target() string { return c.Method + " " + c.URL.Redacted() }
+
+// Contents returns the target and body of each call, without the step's key, which differs between runs.
+func Contents(calls []Call) (contents []string) {
+	for _, c := range calls {
+		content := c.Target() + " " + c.Content
+		if c.Step.Key != "" {
+			content = strings.ReplaceAll(content, c.Step.Key, "KEY")
+		}
+		contents = append(contents, content)
+	}
+	return contents
+}
+
 // Calls returns the requests so far, in order.
 func (p *Provider) Calls() []Call {
 	p.mu.Lock()
@@ -71,7 +86,7 @@ func (p *Provider) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 
 	w := httptest.NewRecorder()
-	if p.Service == nil {
+	if p.service == nil {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.WriteString("{}")
 	} else {
@@ -79,7 +94,7 @@ func (p *Provider) RoundTrip(r *http.Request) (*http.Response, error) {
 		served.Body = io.NopCloser(bytes.NewReader(body))
 		served.RequestURI = r.URL.RequestURI()
 		served.Host = r.URL.Host
-		p.Service.ServeHTTP(w, served)
+		p.service.ServeHTTP(w, served)
 	}
 	response := w.Result()
 	response.Request = r
@@ -106,30 +121,33 @@ func (p *Provider) receive(r *http.Request, body []byte) error {
 
 // CheckLost returns a failure report if a step whose response was lost is stored as refused, or else "".
 // Any other reaction is accepted, because a correct handler may retry, undo or give up.
-func (p *Provider) CheckLost(ctx context.Context, r *Run) (string, error) {
+func (r *Run) CheckLost() string {
+	p := r.Provider
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.lostKeys) == 0 {
-		return "", nil
+		return ""
 	}
-	rows, _ := r.db.Admin.Query(ctx, `select step from `+r.Schema+stepsSuffix+`.steps s
+	rows, _ := r.DB.Admin.Query(r.Ctx, `select step from `+r.StepsTable()+` s
 where state::text = 'refused' and exists (select from unnest($1::text[]) k where strpos(s::text, k) > 0)`, p.lostKeys)
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	r.Check(err)
 	if len(names) == 0 {
-		return "", err
+		return ""
 	}
 	return fmt.Sprintf("the step %q is stored as refused, although its response was lost and it may have had its effect.\n"+
-		"Use steps.Refuse only for a definite rejection by the provider, and return other errors unchanged.", names[0]), nil
+		"Use steps.Refuse only for a definite rejection by the provider, and return other errors unchanged.", names[0])
 }
 
 // StepLogger returns the logger for a steps.Store. It records warnings, and passes them on to next.
 func (tr *Tracer) StepLogger(next *slog.Logger) *slog.Logger {
-	return slog.New(warningRecorder{next.Handler(), tr})
+	return slog.New(warningRecorder{next.Handler(), tr.Run})
 }
 
-// CheckStepWarnings returns a failure report if package steps has logged a warning, or else "".
-func (tr *Tracer) CheckStepWarnings() string {
-	if warning := tr.stepWarning.Load(); warning != nil {
+// CheckStepWarnings returns a failure report if package steps has logged a warning despite
+// Config.FailOnStepWarnings, or else "".
+func (r *Run) CheckStepWarnings() string {
+	if warning := r.stepWarning.Load(); warning != nil && r.DB.FailOnStepWarnings {
 		return "a step logged a warning (Case.FailOnStepWarnings): " + *warning
 	}
 	return ""
@@ -137,7 +155,7 @@ func (tr *Tracer) CheckStepWarnings() string {
 
 type warningRecorder struct {
 	slog.Handler
-	tracer *Tracer
+	run *Run
 }
 
 func (h warningRecorder) Enabled(ctx context.Context, level slog.Level) bool {
@@ -146,7 +164,7 @@ func (h warningRecorder) Enabled(ctx context.Context, level slog.Level) bool {
 
 func (h warningRecorder) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelWarn {
-		h.tracer.stepWarning.CompareAndSwap(nil, &r.Message)
+		h.run.stepWarning.CompareAndSwap(nil, &r.Message)
 	}
 	if !h.Handler.Enabled(ctx, r.Level) {
 		return nil
@@ -155,5 +173,5 @@ func (h warningRecorder) Handle(ctx context.Context, r slog.Record) error {
 }
 
 func (h warningRecorder) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return warningRecorder{h.Handler.WithAttrs(attrs), h.tracer}
+	return warningRecorder{h.Handler.WithAttrs(attrs), h.run}
 }

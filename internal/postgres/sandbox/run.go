@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -13,50 +14,84 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
 )
 
-// Run is one schema with the user's tables. It is safe for concurrent use.
+// Run is one schema with the user's tables. It is safe for concurrent use, but the methods that return
+// no error fail the test, and belong on its goroutine.
 type Run struct {
-	Schema string
-	Pool   *pgxpool.Pool // untraced; resolves unqualified names in Schema
+	T        *testing.T
+	Ctx      context.Context // expires after Config.Timeout
+	DB       *DB
+	Schema   string
+	Pool     *pgxpool.Pool // untraced; resolves unqualified names in Schema
+	Provider *Provider
 
-	db *DB
+	strayEvents atomic.Bool
+	stepWarning atomic.Pointer[string] // the first
 }
 
-// OpenRun returns the run of an existing schema. It does not use db.Admin.
-func (db *DB) OpenRun(ctx context.Context, t *testing.T, schema string) *Run {
+// OpenRun returns the run of an existing schema, which needs StartTimeout. It does not use db.Admin.
+func (db *DB) OpenRun(t *testing.T, schema string) *Run {
 	t.Helper()
+	r := &Run{T: t, DB: db, Schema: schema, Provider: &Provider{service: db.HTTP}}
 	cfg, err := pgxpool.ParseConfig(db.DatabaseURL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r.Check(err)
 	cfg.MaxConns = 2
 	cfg.ConnConfig.RuntimeParams["search_path"] = strings.Join(append([]string{schema}, db.Path...), ", ") // already quoted
 	cfg.ConnConfig.RuntimeParams["application_name"] = schema
-	pool, err := pgxpool.NewWithConfig(ctx, cfg)
+	r.Pool, err = pgxpool.NewWithConfig(t.Context(), cfg)
+	r.Check(err)
+	t.Cleanup(r.Pool.Close)
+	return r
+}
+
+// StartTimeout sets r.Ctx.
+func (r *Run) StartTimeout() {
+	ctx, cancel := context.WithTimeout(r.T.Context(), r.DB.Timeout)
+	r.T.Cleanup(cancel)
+	r.Ctx = ctx
+}
+
+// Check fails the test if err is not nil.
+func (r *Run) Check(err error) {
+	r.T.Helper()
 	if err != nil {
-		t.Fatal(err)
+		r.T.Fatalf("%s: %v", r.DB.Kit, err)
 	}
-	t.Cleanup(pool.Close)
-	return &Run{Schema: schema, Pool: pool, db: db}
+}
+
+// Exec runs a statement of the kit.
+func (r *Run) Exec(sql string, args ...any) {
+	r.T.Helper()
+	_, err := r.DB.Admin.Exec(r.Ctx, sql, args...)
+	r.Check(err)
+}
+
+// Count runs a query of the kit that returns a number.
+func (r *Run) Count(sql string, args ...any) (n int) {
+	r.T.Helper()
+	r.Check(r.DB.Admin.QueryRow(r.Ctx, sql, args...).Scan(&n))
+	return n
 }
 
 // Tables returns a snapshot of the user's tables.
-func (r *Run) Tables(ctx context.Context) (s tables.Schema, err error) {
-	err = r.db.Admin.AcquireFunc(ctx, func(c *pgxpool.Conn) error {
-		s, err = tables.Read(ctx, c.Conn(), r.Schema)
-		return err
-	})
-	return s, err
+func (r *Run) Tables() tables.Schema {
+	r.T.Helper()
+	conn, err := r.DB.Admin.Acquire(r.Ctx)
+	r.Check(err)
+	defer conn.Release()
+	s, err := tables.Read(r.Ctx, conn.Conn(), r.Schema)
+	r.Check(err)
+	return s
 }
 
 // Write is a statement that changed a table outside the handler's transaction.
 type Write struct{ Relation, SQL string }
 
 // WritesOutsideTx returns the writes that the triggers recorded, in order, except to ignored tables.
-func (r *Run) WritesOutsideTx(ctx context.Context, ignored tables.Ignored) ([]Write, error) {
-	rows, _ := r.db.Admin.Query(ctx, "select relation, sql from "+r.db.Schema+".writes where pass = $1 order by n", r.Schema)
+func (r *Run) WritesOutsideTx(ctx context.Context) ([]Write, error) {
+	rows, _ := r.DB.Admin.Query(ctx, "select relation, sql from "+r.DB.Schema+".writes where pass = $1 order by n", r.Schema)
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Write])
 	if err != nil {
 		return nil, fmt.Errorf("read the recorded writes: %w", err)
 	}
-	return slices.DeleteFunc(all, func(w Write) bool { return ignored[w.Relation] }), nil
+	return slices.DeleteFunc(all, func(w Write) bool { return r.DB.Ignored[w.Relation] }), nil
 }

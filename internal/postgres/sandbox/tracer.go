@@ -4,74 +4,144 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // stepsSuffix follows a run's schema in the name of the schema for its steps.
 const stepsSuffix = "_steps"
 
-// Tracer belongs on the pool of the code under test, where steps.New finds it. It is safe for concurrent use.
+// Tracer is the tracer of one simulated process, and owns its pools. The kits use a pgx tracer instead of
+// a wrapper, so that the handler gets the same transaction type as in production, and steps.New finds it
+// on the pool. It is safe for concurrent use once its exported fields are set.
 type Tracer struct {
 	Run *Run
+	// Sent is called before each statement.
+	Sent func(ctx context.Context, conn *pgx.Conn, sql string)
+	// Received, if set, is called after each statement, with its error.
+	Received func(conn *pgx.Conn, err error)
 
-	strayEvents atomic.Bool
-	stepWarning atomic.Pointer[string] // the first
-	mu          sync.Mutex
-	pools       []*pgxpool.Pool
+	mu    sync.Mutex
+	pools []*pgxpool.Pool
+}
+
+// MaxConns is the size of Env.Pool.
+const MaxConns = 4
+
+// Connect returns the pool for the code under test. configure must set the tracer to tr, or to a type that
+// embeds it. The pool is closed at the end of the test, at the latest.
+func (tr *Tracer) Connect(configure func(*pgx.ConnConfig)) *pgxpool.Pool {
+	cfg := tr.Run.Pool.Config()
+	cfg.MaxConns = MaxConns
+	configure(cfg.ConnConfig)
+	pool, err := tr.open(cfg)
+	tr.Run.Check(err)
+	tr.Run.T.Cleanup(tr.Close)
+	return pool
+}
+
+func (tr *Tracer) open(cfg *pgxpool.Config) (*pgxpool.Pool, error) {
+	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
+	if err != nil {
+		return nil, err
+	}
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.pools = append(tr.pools, pool)
+	return pool, nil
 }
 
 // IsolateSteps returns a new pool, and a schema that holds the steps of this run only.
 func (tr *Tracer) IsolateSteps() (*pgxpool.Pool, string, error) {
-	tr.mu.Lock()
-	defer tr.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), tr.Run.db.setupTimeout())
-	defer cancel()
-	pool, err := pgxpool.NewWithConfig(ctx, tr.Run.Pool.Config())
+	pool, err := tr.open(tr.Run.Pool.Config())
 	if err != nil {
 		return nil, "", err
 	}
-	tr.pools = append(tr.pools, pool)
+	ctx, cancel := context.WithTimeout(context.Background(), tr.Run.DB.setupTimeout())
+	defer cancel()
 	schema := tr.Run.Schema + stepsSuffix
 	// Copying three tables is much faster than applying all migrations for each run.
 	_, err = pool.Exec(ctx, fmt.Sprintf(`select pg_advisory_xact_lock(hashtext('%[1]s'));
 create schema if not exists %[1]s;
 create table if not exists %[1]s.features as table %[2]s.features;
 create table if not exists %[1]s.step_uses (like %[2]s.step_uses including all);
-create table if not exists %[1]s.steps (like %[2]s.steps including all)`, schema, tr.Run.db.Schema))
+create table if not exists %[1]s.steps (like %[2]s.steps including all)`, schema, tr.Run.DB.Schema))
 	return pool, schema, err
 }
 
-// Close closes the pools of all step stores, which would otherwise add up over the runs of a test.
+// closeTimeout limits the wait for connections that the handler has leaked.
+const closeTimeout = 5 * time.Second
+
+// Close closes the pools of the process, which would otherwise add up over the runs of a test. It is idempotent.
 func (tr *Tracer) Close() {
 	tr.mu.Lock()
-	defer tr.mu.Unlock()
-	for _, pool := range tr.pools {
-		pool.Close()
+	pools := tr.pools
+	tr.pools = nil
+	tr.mu.Unlock()
+	for _, pool := range pools {
+		syncutil.ClosedWithin(InBackground(pool.Close), closeTimeout)
+	}
+}
+
+func (tr *Tracer) received(conn *pgx.Conn, err error) {
+	if tr.Received != nil {
+		tr.Received(conn, err)
 	}
 }
 
 // TraceQueryStart implements pgx.QueryTracer.
-func (tr *Tracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+func (tr *Tracer) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+	tr.Sent(ctx, conn, data.SQL)
 	for _, arg := range data.Args {
 		if _, ok := arg.(*outboxrow.Insert); ok { // a handler's transaction never passes this on to pgx
-			tr.strayEvents.Store(true)
+			tr.Run.strayEvents.Store(true)
 		}
 	}
 	return ctx
 }
 
 // TraceQueryEnd implements pgx.QueryTracer.
-func (*Tracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+func (tr *Tracer) TraceQueryEnd(_ context.Context, conn *pgx.Conn, data pgx.TraceQueryEndData) {
+	tr.received(conn, data.Err)
+}
+
+// TraceBatchStart implements pgx.BatchTracer.
+func (tr *Tracer) TraceBatchStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
+	for _, q := range data.Batch.QueuedQueries {
+		tr.Sent(ctx, conn, q.SQL)
+	}
+	return ctx
+}
+
+// TraceBatchQuery implements pgx.BatchTracer.
+func (tr *Tracer) TraceBatchQuery(_ context.Context, conn *pgx.Conn, data pgx.TraceBatchQueryData) {
+	tr.received(conn, data.Err)
+}
+
+// TraceBatchEnd implements pgx.BatchTracer. Only this callback sees a lock timeout during prepare.
+func (tr *Tracer) TraceBatchEnd(_ context.Context, conn *pgx.Conn, data pgx.TraceBatchEndData) {
+	tr.received(conn, data.Err)
+}
+
+// TraceCopyFromStart implements pgx.CopyFromTracer.
+func (tr *Tracer) TraceCopyFromStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceCopyFromStartData) context.Context {
+	tr.Sent(ctx, conn, "copy "+data.TableName.Sanitize()+" from stdin")
+	return ctx
+}
+
+// TraceCopyFromEnd implements pgx.CopyFromTracer.
+func (tr *Tracer) TraceCopyFromEnd(_ context.Context, conn *pgx.Conn, data pgx.TraceCopyFromEndData) {
+	tr.received(conn, data.Err)
+}
 
 // CheckEvents returns a failure report if events were written outside the handler's transaction, or else "".
-func (tr *Tracer) CheckEvents(ignored tables.Ignored) string {
-	if !tr.strayEvents.Load() || ignored[eventsTable] {
+func (r *Run) CheckEvents() string {
+	if !r.strayEvents.Load() || r.DB.Ignored[eventsTable] {
 		return ""
 	}
 	return "the handler writes events outside its transaction, so a retry repeats them. Pass the handler's tx to outbox.Write."

@@ -2,7 +2,6 @@
 package goroutines
 
 import (
-	"maps"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -35,8 +34,8 @@ func Traces() []string {
 	}
 }
 
-// StartedBy returns the running descendants of parent by ID, except those of drivers and HTTP clients.
-func StartedBy(parent string) map[string]Site {
+// startedBy returns the running descendants of parent by ID, except those of drivers and HTTP clients.
+func startedBy(parent string) map[string]Site {
 	all := Traces()
 	family := map[string]bool{parent: true}
 	found := map[string]Site{}
@@ -80,28 +79,39 @@ func isLibraryGoroutine(at string) bool {
 	return false
 }
 
-const (
-	// ReturnTimeout is how long a statement from another goroutine waits for the handler to return. After
-	// that, the handler is assumed to be waiting for the goroutine.
-	ReturnTimeout = 100 * time.Millisecond
-	// watchTimeout is how long goroutines that outlive the handler are watched for writes.
-	watchTimeout = 2 * time.Second
-)
+// Family is the goroutines that descend from one goroutine, and were started after a certain moment.
+type Family struct {
+	parent string
+	older  map[string]Site
+}
 
-// Wait waits for the descendants of parent that are not in known, and returns their
-// spawn sites. longLived is set if any is still running after watchTimeout.
-func Wait(parent string, known map[string]Site) (left []Site, longLived bool) {
-	first := map[string]Site{}
-	for end := time.Now().Add(watchTimeout); ; time.Sleep(time.Millisecond) {
-		running := false
-		for id, at := range StartedBy(parent) {
-			if _, old := known[id]; !old {
-				first[id] = at
-				running = true
-			}
+// Watch returns the family of the goroutines that the caller starts from now on.
+func Watch() Family {
+	id, _, _ := Current()
+	return Family{parent: id, older: startedBy(id)}
+}
+
+// Running returns the spawn sites of the running goroutines.
+func (f Family) Running() (sites []Site) {
+	for id, at := range startedBy(f.parent) {
+		if _, old := f.older[id]; !old {
+			sites = append(sites, at)
 		}
-		if !running || time.Now().After(end) {
-			return slices.Collect(maps.Values(first)), running
+	}
+	return sites
+}
+
+// watchTimeout is how long goroutines that outlive the handler are watched for writes.
+const watchTimeout = 2 * time.Second
+
+// Wait waits for the goroutines, except those from the given sites, and returns their sorted spawn sites.
+// longLived is set if any is still running after watchTimeout.
+func (f Family) Wait(except []Site) (left []Site, longLived bool) {
+	for end := time.Now().Add(watchTimeout); ; time.Sleep(time.Millisecond) {
+		running := slices.DeleteFunc(f.Running(), func(at Site) bool { return slices.Contains(except, at) })
+		left = slices.Compact(slices.Sorted(slices.Values(append(left, running...))))
+		if len(running) == 0 || time.Now().After(end) {
+			return left, len(running) > 0
 		}
 	}
 }

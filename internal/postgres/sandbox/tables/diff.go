@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"text/tabwriter"
 	"time"
 	"unicode/utf8"
 )
@@ -37,8 +38,7 @@ func diffTable(b *strings.Builder, want, got *Table, ignored Ignored) {
 		got = &Table{Columns: want.Columns}
 	}
 	shown := want.shown(ignored)
-	changes := subtract("-", want.project(shown), got.project(shown))
-	changes = append(changes, subtract("+", got.project(shown), want.project(shown))...)
+	changes := append(want.subtract(got, shown, "-"), got.subtract(want, shown, "+")...)
 	if len(changes) == 0 {
 		return
 	}
@@ -51,12 +51,15 @@ func diffTable(b *strings.Builder, want, got *Table, ignored Ignored) {
 		head = append(head, name)
 	}
 	fmt.Fprintf(b, "%s\n", want.Name)
-	hidden := len(changes) - maxRows
-	if hidden > 0 {
-		changes = changes[:maxRows]
+	aligned := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
+	for _, row := range append([][]string{head}, changes[:min(len(changes), maxRows)]...) {
+		for _, v := range row {
+			fmt.Fprint(aligned, "\t", Show(v))
+		}
+		fmt.Fprintln(aligned)
 	}
-	align(b, append([][]string{head}, changes...))
-	if hidden > 0 {
+	_ = aligned.Flush()
+	if hidden := len(changes) - maxRows; hidden > 0 {
 		fmt.Fprintf(b, "  … and %d more rows\n", hidden)
 	}
 }
@@ -81,14 +84,14 @@ func (t *Table) project(columns []int) [][]string {
 	return rows
 }
 
-// subtract returns the multiset difference a - b, with mark prepended to each row.
-func subtract(mark string, a, b [][]string) (rest [][]string) {
+// subtract returns the given columns of the rows that occur more often in t than in other, each after mark.
+func (t *Table) subtract(other *Table, columns []int, mark string) (rest [][]string) {
 	key := func(row []string) string { return strings.Join(row, "\x01") }
 	have := map[string]int{}
-	for _, row := range b {
+	for _, row := range other.project(columns) {
 		have[key(row)]++
 	}
-	for _, row := range a {
+	for _, row := range t.project(columns) {
 		if k := key(row); have[k] > 0 {
 			have[k]--
 		} else {
@@ -101,29 +104,12 @@ func subtract(mark string, a, b [][]string) (rest [][]string) {
 // maxWidth is how much of a value is shown.
 const maxWidth = 60
 
-func align(b *strings.Builder, rows [][]string) {
-	width := make([]int, len(rows[0]))
-	for _, row := range rows {
-		for i, v := range row {
-			row[i] = Show(v)
-			width[i] = max(width[i], utf8.RuneCountInString(row[i]))
-		}
-	}
-	for _, row := range rows {
-		line := "  "
-		for i, v := range row {
-			line += v + strings.Repeat(" ", width[i]-utf8.RuneCountInString(v)+2)
-		}
-		b.WriteString(strings.TrimRight(line, " ") + "\n")
-	}
-}
-
 // Show makes a value fit on a line.
 func Show(v string) string {
 	if v == Null {
 		return "null"
 	}
-	if strings.ContainsAny(v, "\n\t\r") || v == "" {
+	if strings.ContainsAny(v, "\n\t\r\v\f") || v == "" || !utf8.ValidString(v) {
 		v = fmt.Sprintf("%q", v)
 	}
 	if r := []rune(v); len(r) > maxWidth {
@@ -158,8 +144,8 @@ func Differences(a, b Schema, ignored Ignored) (all []Difference) {
 			continue
 		}
 		for _, i := range t.shown(ignored) {
-			x := subtractValues(t.values(i), other.values(i))
-			y := subtractValues(other.values(i), t.values(i))
+			x := t.subtractValues(other, i)
+			y := other.subtractValues(t, i)
 			if len(x) > 0 { // and as many in y, since there are as many rows
 				all = append(all, Difference{Column: t.Columns[i], A: x[0], B: y[0], FromSequence: allFromSequence(x, y)})
 			}
@@ -168,13 +154,11 @@ func Differences(a, b Schema, ignored Ignored) (all []Difference) {
 	return all
 }
 
-// subtractValues returns, sorted, the values that occur more often in a than in b.
-func subtractValues(a, b map[string]int) (only []string) {
-	for v, n := range a {
-		if n > b[v] {
-			only = append(only, v)
-		}
+// subtractValues returns, sorted, the values of a column that occur more often in t than in other.
+func (t *Table) subtractValues(other *Table, column int) (only []string) {
+	for _, row := range t.subtract(other, []int{column}, "") {
+		only = append(only, row[1])
 	}
 	slices.Sort(only)
-	return only
+	return slices.Compact(only)
 }

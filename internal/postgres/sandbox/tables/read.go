@@ -4,6 +4,7 @@ package tables
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -101,14 +102,5 @@ func (s Schema) Table(name string) *Table {
 // Has reports whether a row of the table has value in the given column.
 func (s Schema) Has(table string, column int, value string) bool {
 	t := s.Table(table)
-	return t != nil && t.values(column)[value] > 0
-}
-
-// values counts the occurrences of each value in a column.
-func (t *Table) values(column int) map[string]int {
-	all := map[string]int{}
-	for _, row := range t.Rows {
-		all[row[column]]++
-	}
-	return all
+	return t != nil && slices.ContainsFunc(t.Rows, func(row []string) bool { return row[column] == value })
 }
