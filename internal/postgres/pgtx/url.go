@@ -1,21 +1,27 @@
 package pgtx
 
 import (
+	"context"
 	"errors"
+	"net"
 	"regexp"
 	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 )
 
 var errMalformedURL = errors.New("invalid connection string: it must look like postgres://user:password@host:5432/database, " +
 	"with special characters in the user and password percent-encoded (@ as %40, / as %2F, % as %25)")
 
-// ParseConfig is [pgxpool.ParseConfig] for a string that may be malformed. Its errors never show the
-// password. It rejects a string from which pgx would take a part of the password as the host, the
-// database or the name of a setting, because every connection error would show that.
+// ParseConfig is [pgxpool.ParseConfig] for a string that may be malformed. Neither its errors nor those
+// of the pool show the password. It rejects a string from which pgx would take a part of the password as
+// the host, the user, the database or a setting. If that is only one of two plausible readings, it sets
+// BeforeConnect to withhold the cause of connection errors.
 func ParseConfig(url string) (*pgxpool.Config, error) {
 	cfg, err := pgxpool.ParseConfig(url)
 	if err != nil {
@@ -24,11 +30,21 @@ func ParseConfig(url string) (*pgxpool.Config, error) {
 	if showsPassword(cfg.ConnConfig) {
 		return nil, errMalformedURL
 	}
+	if ambiguousAt.MatchString(url) {
+		cfg.BeforeConnect = withholdErrors()
+	}
 	return cfg, nil
 }
 
-// hostAfterAt matches the end of a URL, which is no plausible end of a database's name.
-var hostAfterAt = regexp.MustCompile(`@.*[:/]`)
+var (
+	// hostAfterAt matches the end of a URL, which is no plausible end of a database's name.
+	hostAfterAt = regexp.MustCompile(`@.*[:/]`)
+	// passwordSetting matches a password that follows the wrong separator.
+	passwordSetting = regexp.MustCompile(`(?i)(password|pwd)=`)
+	// ambiguousAt matches a URL whose password may end at an @ in the database or in a setting of the
+	// application. postgres://app:a@b/c@d has either the password a and the database c@d, or the password a@b/c.
+	ambiguousAt = regexp.MustCompile(`^\w+://([^/@]*@)?[^/?]*/[^?]*@|[?&][^&=]*\.[^&=]*=[^&]*@`)
+)
 
 // showsPassword reports whether a special character has ended the password early, or the whole string
 // has a format that pgx has misread.
@@ -47,7 +63,7 @@ func showsPassword(cfg *pgx.ConnConfig) bool {
 			return true
 		}
 	}
-	return hostAfterAt.MatchString(cfg.Database)
+	return hostAfterAt.MatchString(cfg.Database) || passwordSetting.MatchString(cfg.Database) || passwordSetting.MatchString(cfg.User)
 }
 
 // holdsNames reports whether the value of a server setting may contain an @.
@@ -57,6 +73,29 @@ func holdsNames(setting string) bool {
 		return true
 	}
 	return strings.Contains(setting, ".") // a setting of the application
+}
+
+const causeWithheld = "cannot connect, and the cause is withheld because it may show the password: the connection string has an @ after " +
+	"its host, so percent-encode the special characters in the password and the database (@ as %40, / as %2F)"
+
+// withholdErrors returns a BeforeConnect hook that makes a trial connection until one succeeds, which proves
+// that pgx has read the URL correctly. The pool's own errors would name the host and the database.
+func withholdErrors() func(context.Context, *pgx.ConnConfig) error {
+	var proven atomic.Bool
+	return func(ctx context.Context, cfg *pgx.ConnConfig) error {
+		if proven.Load() {
+			return nil
+		}
+		conn, err := pgconn.ConnectConfig(ctx, &cfg.Config)
+		switch {
+		case err == nil:
+			proven.Store(true)
+			return conn.Close(ctx)
+		case pgerr.IsTransient(err) && !errors.As(err, new(*net.DNSError)): // an unknown host is probably a part of the password
+			return errors.New(causeWithheld)
+		}
+		return pgerr.NewConfigError(causeWithheld)
+	}
 }
 
 // settingName matches the settings that pgx names in its errors, after the quoted connection string.

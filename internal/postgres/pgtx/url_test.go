@@ -1,28 +1,38 @@
 package pgtx_test
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"net/url"
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
-// shown returns the text of a parse error, or else all that a connection error can show. Nothing connects.
-func shown(connString string) string {
+// connectError returns the error of parsing connString, or else of connecting with it. No host exists, so
+// nothing is sent.
+func connectError(t *testing.T, connString string) error {
 	cfg, err := pgtx.ParseConfig(connString)
 	if err != nil {
-		return err.Error()
+		return err
 	}
-	c := cfg.ConnConfig
-	text := fmt.Sprint(c.Host, " ", c.Port, " ", c.User, " ", c.Database, " ", c.RuntimeParams)
-	for _, fallback := range c.Fallbacks {
-		text += " " + fallback.Host
+	cfg.ConnConfig.LookupFunc = func(_ context.Context, host string) ([]string, error) {
+		return nil, &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
 	}
-	return text
+	cfg.ConnConfig.DialFunc = func(_ context.Context, _, address string) (net.Conn, error) {
+		return nil, fmt.Errorf("dial %s: no such socket", address)
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+	return pool.Ping(t.Context())
 }
 
 func TestParseConfigNeverShowsThePassword(t *testing.T) {
@@ -31,19 +41,25 @@ func TestParseConfigNeverShowsThePassword(t *testing.T) {
 		"postgres://app:%s@localhost:5432/shop",
 		"postgres://app:%s@localhost/shop?sslmode=disable",
 		"postgresql://app:%s@localhost:5432",
+		"postgres://app:%s@localhost",
+		"postgres://app:%s@localhost?sslmode=disable",
+		"postgres:///app:%s@localhost",
 		"postgres://app:%s@localhost/shop?sslmode=sometimes",
 		"postgresql+psycopg://app:%s@localhost/shop?sslmode=disable",
 		" postgres://app:%s@localhost/shop?sslmode=disable",
 		`"postgres://app:%s@localhost/shop"`,
 		"host=localhost;user=app;password=%s",
+		"user=app;password=%s",
+		"dbname=shop,password=%s",
+		"postgres://localhost/shop&password=%s",
 	}
 	special := strings.Split(`@ / ? # : , % & = [ ' \ ;`+" `", " ")
 	for _, format := range formats {
 		for _, first := range special {
 			for _, second := range special {
-				for _, head := range []string{"zq1", "4711"} {
+				for _, head := range []string{"zq1", "4711", "zq0@zq1", "4711?zq0.zq1"} {
 					connString := fmt.Sprintf(format, head+first+"zq2"+second+"zq3")
-					require.NotRegexp(t, "zq|4711", shown(connString), connString)
+					require.NotRegexp(t, "zq|4711", connectError(t, connString).Error(), connString)
 				}
 			}
 		}
@@ -67,10 +83,33 @@ func TestParseConfigAcceptsAnAtSignElsewhere(t *testing.T) {
 	}
 }
 
+func TestAmbiguousURLWithAnUnknownHostIsAConfigurationError(t *testing.T) {
+	t.Parallel()
+	err := connectError(t, "postgres://app:a@b/c@localhost")
+	require.ErrorContains(t, err, "%40")
+	require.True(t, pgerr.IsConfig(err))
+	require.ErrorContains(t, connectError(t, "postgres://app:a@b/c%40d"), "lookup b: no such host")
+}
+
+func TestAmbiguousURLConnects(t *testing.T) {
+	t.Parallel()
+	u, err := url.Parse(pgtest.URL(t))
+	require.NoError(t, err)
+	u.RawQuery = strings.TrimPrefix(u.RawQuery+"&shop.owner=ann@example.com", "&")
+	cfg, err := pgtx.ParseConfig(u.String())
+	require.NoError(t, err)
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+	var owner string
+	require.NoError(t, pool.QueryRow(t.Context(), "show shop.owner").Scan(&owner))
+	require.Equal(t, "ann@example.com", owner)
+}
+
 func TestParseConfigNamesTheFaultySetting(t *testing.T) {
 	t.Parallel()
 	for _, setting := range []string{"sslmode", "pool_max_conns", "connect_timeout", "target_session_attrs", "default_query_exec_mode"} {
-		require.Contains(t, shown("postgres://localhost/shop?"+setting+"=wrong"), "check "+setting)
+		require.ErrorContains(t, connectError(t, "postgres://localhost/shop?"+setting+"=wrong"), "check "+setting)
 	}
 }
 
