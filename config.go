@@ -41,7 +41,8 @@ type Config struct {
 
 	// Pool is an existing pool to use instead of DatabaseURL. The app shares it in the same way, but
 	// neither configures nor closes it. Set its OnNotice hook to [inbox.OnNotice]. If you set Schema, also set
-	// it in the [outbox.Writer] of your own transactions.
+	// it in the [outbox.Writer] of your own transactions. If they would otherwise use an outbox in the default
+	// schema, [App.Pool] returns a second pool with the same settings, which applies Schema.
 	Pool *pgxpool.Pool
 
 	// Keep is how long deduplication records are kept. Choose more than the longest time after which

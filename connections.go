@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/migrations"
 )
 
 const (
@@ -34,6 +35,8 @@ type connections struct {
 	budget *pgtx.Budget
 	owned  bool // the app has created pool
 	grows  bool // the user has not fixed the number of connections
+
+	inSchema *pgxpool.Pool // nil, or the result of App.Pool; see avoidForeignOutbox
 
 	expected         atomic.Int64 // the parts that the app has announced to budget
 	extension        atomic.Pointer[pgxpool.Pool]
@@ -54,22 +57,54 @@ func newConnections(ctx context.Context, app Config) (*connections, error) {
 	cfg.MinConns = min(cfg.MinConns, cfg.MaxConns)
 	cfg.MinIdleConns = min(cfg.MinIdleConns, cfg.MaxConns)
 	pgtx.InstallOnNotice(cfg.ConnConfig)
-	userHook := cfg.AfterConnect
-	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
-		if userHook != nil {
-			if err := userHook(ctx, conn); err != nil {
-				return err
-			}
-		}
-		outboxrow.SetDefaultSchema(conn, app.Schema)
-		return c.limitIdleTransactions(ctx, conn)
-	}
+	afterConnect(cfg, useSchema(app.Schema))
+	afterConnect(cfg, c.limitIdleTransactions)
 	c.pool, err = pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
 	if err != nil {
 		return nil, fmt.Errorf("ackafter: create a pool: %w", err)
 	}
 	c.budget = pgtx.BudgetOf(c.pool)
 	return c, nil
+}
+
+type connectHook = func(context.Context, *pgx.Conn) error
+
+// afterConnect makes each new connection run hook after the hooks that cfg already has.
+func afterConnect(cfg *pgxpool.Config, hook connectHook) {
+	earlier := cfg.AfterConnect
+	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
+		if earlier != nil {
+			if err := earlier(ctx, conn); err != nil {
+				return err
+			}
+		}
+		return hook(ctx, conn)
+	}
+}
+
+func useSchema(schema string) connectHook {
+	return func(_ context.Context, conn *pgx.Conn) error {
+		outboxrow.SetDefaultSchema(conn, schema)
+		return nil
+	}
+}
+
+// avoidForeignOutbox covers Config.Pool, to which no hook can be added. Without an outbox in the default
+// schema, a write that omits the schema fails, which is no reason to open more connections than the user chose.
+func (c *connections) avoidForeignOutbox(ctx context.Context, app Config) error {
+	if c.owned || app.Schema == migrations.DefaultSchema {
+		return nil
+	}
+	catalog, err := pgtx.ReadCatalog(ctx, c.pool, migrations.DefaultSchema, "outbox")
+	if err != nil || !catalog.HasTable("outbox") {
+		return err
+	}
+	app.Logger.WarnContext(ctx, "in your own transactions on Config.Pool, outbox.Write and Cancel use the default schema, not that of the app: "+
+		"set outbox.Writer.Schema, or begin them on App.Pool, which has its own connections", "schema", app.Schema)
+	cfg := pgtx.ConfigLike(c.pool, c.pool.Stat().MaxConns())
+	afterConnect(cfg, useSchema(app.Schema))
+	c.inSchema, err = pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
+	return err
 }
 
 // poolConfig applies the app's defaults to the settings that the URL omits, and then Config.ConfigurePool.
@@ -163,7 +198,7 @@ func (c *connections) grow(ctx context.Context, log *slog.Logger, wanted, separa
 	if size <= 0 {
 		return nil
 	}
-	extension, err := pgtx.NewLike(context.WithoutCancel(ctx), c.pool, int32(size))
+	extension, err := pgxpool.NewWithConfig(context.WithoutCancel(ctx), pgtx.ConfigLike(c.pool, int32(size)))
 	if err != nil {
 		return fmt.Errorf("ackafter: create a pool: %w", err)
 	}
@@ -183,6 +218,9 @@ func (c *connections) close() {
 	c.budget.Expect(-int(c.expected.Swap(0))) // Config.Pool outlives the app
 	if extension := c.extension.Load(); extension != nil {
 		defer extension.Close()
+	}
+	if c.inSchema != nil {
+		c.inSchema.Close()
 	}
 	if c.owned {
 		c.pool.Close()

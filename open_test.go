@@ -10,13 +10,16 @@ import (
 	"net/url"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/migrations"
+	"github.com/ackafter/ackafter/outbox"
 )
 
 func TestOpenRejectsAMisreadPassword(t *testing.T) {
@@ -63,7 +66,7 @@ func TestOpenDoesNotWaitForAServerWithTheWrongTLS(t *testing.T) {
 	}
 }
 
-func TestOwnPoolBesideTheDefaultSchemaCausesAWarning(t *testing.T) {
+func TestExistingPoolBesideAnOutboxInTheDefaultSchema(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.MustExec(t, "create database %s")
@@ -74,9 +77,24 @@ func TestOwnPoolBesideTheDefaultSchemaCausesAWarning(t *testing.T) {
 	f.cfg.DatabaseURL = ""
 	f.cfg.Pool = pgtest.Pool(t, u.String())
 	t.Cleanup(f.cfg.Pool.Close)
-	f.open()
+	require.Same(t, f.cfg.Pool, f.open().Pool())
 	require.Zero(t, f.log.count("outbox.Writer.Schema"))
-	require.NoError(t, migrations.Apply(t.Context(), f.cfg.Pool, migrations.Config{}))
-	f.open()
+
+	ctx := t.Context()
+	require.NoError(t, migrations.Apply(ctx, f.cfg.Pool, migrations.Config{}))
+	app := f.open()
 	require.Equal(t, 1, f.log.count("outbox.Writer.Schema"))
+	require.NoError(t, pgx.BeginFunc(ctx, app.Pool(), func(tx pgx.Tx) error {
+		return outbox.Write(ctx, tx, outbox.Event{Topic: "t"}, outbox.Event{ID: "reminder", Topic: "t", NotBefore: time.Now().Add(day)})
+	}))
+	require.NoError(t, pgx.BeginFunc(ctx, app.Pool(), func(tx pgx.Tx) error {
+		canceled, err := outbox.Cancel(ctx, tx, "reminder")
+		require.True(t, canceled, err)
+		return err
+	}))
+	app.Close()
+	var own, foreign int
+	require.NoError(t, f.cfg.Pool.QueryRow(ctx, f.SQL("select (select count(*) from %s.outbox), (select count(*) from ackafter.outbox)")).Scan(&own, &foreign))
+	require.Equal(t, 1, own)
+	require.Zero(t, foreign)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
 // ErrSuperseded reports that another transaction holds the claim or has committed it.
@@ -122,11 +123,7 @@ func (c *Claim) Verify(ctx context.Context) error {
 // probe tries to take the claim, and rolls back. It opens its own connection, because the handler
 // may hold the only one of the pool.
 func (c *Claim) probe(ctx context.Context, lockTimeout string) (free bool, err error) {
-	cfg := c.pool.Config()
-	cfg.MaxConns = 1
-	cfg.MinConns = 0
-	cfg.MinIdleConns = 0
-	pool, err := pgxpool.NewWithConfig(ctx, cfg) // unlike pgx.Connect, a pool runs the hooks of cfg
+	pool, err := pgxpool.NewWithConfig(ctx, pgtx.ConfigLike(c.pool, 1)) // unlike pgx.Connect, a pool runs the hooks
 	if err != nil {
 		return false, err
 	}

@@ -64,7 +64,7 @@ func (b *Budget) tick() (unused *pgxpool.Pool, done bool) {
 	stalled := !b.stall.released && b.HasWaiters()
 	b.stall = stallState{monitoring: true}
 	if stalled && b.overflow.pool == nil && maxConns(b.main.pool) > 1 {
-		if pool, err := NewLike(context.Background(), b.main.pool, 1); err == nil {
+		if pool, err := pgxpool.NewWithConfig(context.Background(), ConfigLike(b.main.pool, 1)); err == nil {
 			b.overflow = source{pool: pool, size: 1}
 		}
 	}
@@ -88,7 +88,7 @@ func (b *Budget) WithSpareConn(ctx context.Context, fn func(*pgxpool.Conn) error
 	if !isFull(pool) { // it was full of other callers
 		return WithConn(ctx, pool, fn)
 	}
-	temporary, err := NewLike(ctx, pool, 1)
+	temporary, err := pgxpool.NewWithConfig(ctx, ConfigLike(pool, 1))
 	if err != nil {
 		return err
 	}
@@ -101,11 +101,11 @@ func isFull(pool *pgxpool.Pool) bool {
 	return stat.AcquiredConns()+stat.ConstructingConns() >= stat.MaxConns()
 }
 
-// NewLike returns a pool of the given size that has the settings and hooks of pool. It connects on first use.
-func NewLike(ctx context.Context, pool *pgxpool.Pool, size int32) (*pgxpool.Pool, error) {
+// ConfigLike returns the settings and hooks of pool, for another pool of the given size that connects on first use.
+func ConfigLike(pool *pgxpool.Pool, size int32) *pgxpool.Config {
 	cfg := pool.Config()
 	cfg.MaxConns = size
 	cfg.MinConns = 0
 	cfg.MinIdleConns = 0
-	return pgxpool.NewWithConfig(ctx, cfg)
+	return cfg
 }
