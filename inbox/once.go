@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
@@ -87,7 +88,7 @@ func (d Delivery) claim(ctx context.Context, tx callerTx, hash []byte, condition
 	table := pgx.Identifier{d.Schema, "processed_messages"}.Sanitize()
 	// Without RETURNING, Citus would count a conflicting row as inserted.
 	inserted, err := tx.exec(ctx, `insert into `+table+` (subscriber_id, message_id, payload_hash)
-select $1::text, $2::text, $3::bytea where `+condition+`
+select $1::text, $2::text, $3::bytea where (`+condition+`) and `+outboxrow.RememberClaimSQL("$2::text")+`
 on conflict (subscriber_id, message_id) do nothing returning true`, d.Subscriber, d.ID, sql.Null[[]byte]{V: hash, Valid: hash != nil})
 	if err != nil || inserted == 1 {
 		return consumer.Processed, err

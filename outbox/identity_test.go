@@ -3,8 +3,10 @@ package outbox_test
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -72,4 +74,44 @@ func TestEventKeepsTheIdentityThatItsWriterChose(t *testing.T) {
 	require.Len(t, events, 2)
 	assert.Equal(t, "own", events[0].Headers.Get("ce_id"))
 	assert.Equal(t, "received", events[1].Headers.Get("ce_id"))
+}
+
+func TestEventDoesNotInheritAnIDThatOnceHasClaimed(t *testing.T) {
+	s := newFixture(t)
+	ctx := t.Context()
+	db := stdlib.OpenDBFromPool(s.Pool)
+	defer db.Close()
+	forwarded := func(id string) consumer.Headers {
+		return consumer.Headers{header("Message-ID", id), header("invoice", id), {Key: "null"}, header("ce_id", "own")}
+	}
+	write := func(claimed []string, events ...outbox.Event) {
+		tx, err := db.BeginTx(ctx, nil)
+		require.NoError(t, err)
+		defer func() { _ = tx.Rollback() }()
+		for _, id := range claimed {
+			_, err := inbox.OnceSQL(ctx, tx, inbox.Delivery{Subscriber: "invoices", ID: id, Schema: s.Schema})
+			require.NoError(t, err)
+		}
+		require.NoError(t, outbox.Writer{Schema: s.Schema}.WriteSQL(ctx, tx, events...))
+		require.NoError(t, tx.Commit())
+	}
+	write([]string{"müller", "shop/8"},
+		outbox.Event{ID: "first", Topic: "t", Headers: forwarded("müller")},
+		outbox.Event{ID: "scoped", Topic: "t", Headers: forwarded("8"), NotBefore: time.Now()},
+		outbox.Event{ID: "shop/8", Topic: "t", Headers: forwarded("8")},
+		outbox.Event{ID: "plain", Topic: "t"})
+	write(nil, outbox.Event{ID: "unrelated", Topic: "t", Headers: forwarded("müller")})
+	s.dispatch(outbox.Config{})
+	s.awaitRows(0, "outbox_scheduled")
+	s.awaitRows(0, "outbox")
+
+	got := map[string]consumer.Headers{}
+	for _, e := range s.published() {
+		got[e.ID] = e.Headers
+	}
+	assert.Equal(t, append(forwarded("first")[:1], forwarded("müller")[1:]...), got["first"])
+	assert.Equal(t, append(forwarded("scoped")[:1], forwarded("8")[1:]...), got["scoped"])
+	assert.Equal(t, forwarded("8"), got["shop/8"], "a deliberate copy")
+	assert.Equal(t, forwarded("müller"), got["unrelated"])
+	assert.Empty(t, got["plain"])
 }

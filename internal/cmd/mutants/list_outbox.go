@@ -3,6 +3,8 @@ package main
 var outboxMutants = []mutant{
 	{"outbox: an event inherits the identity of its message", "internal/postgres/txguard/events.go",
 		"e.identities.replaceIn(row, reader)", "_ = reader", "./outbox", "DoesNotInherit"},
+	{"outbox: an event inherits an ID that Once has claimed", "internal/postgres/outboxrow/insert.go",
+		"return r.hasIDHeader", "return false", "./outbox", "OnceHasClaimed"},
 	{"outbox: the watermark rises past an open writer", "outbox/sql.go",
 		"mode <> 'AccessShareLock'", "false", "./outbox", "LateCommit|Stress"},
 	{"outbox: two dispatchers share a shard", "outbox/sql_shard.go",

@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -32,9 +33,10 @@ type IDReader interface {
 const (
 	names = `shard, destination, id, aggregatetype, aggregateid, type,
 	tracingspancontext, header_keys, header_values, payload`
-	values = `
+	headerValues = `nullif(header_values, '')::bytea[]`
+	values       = `
 select shard, destination, id, topic, nullif(key, ''), type,
-	nullif(trace, ''), nullif(header_keys, '')::text[], nullif(header_values, '')::bytea[], `
+	nullif(trace, ''), nullif(header_keys, '')::text[], ` + headerValues + `, `
 	columns = `.outbox (` + names + `)` + values
 
 	// The locks are taken in order, so that two inserts cannot deadlock.
@@ -59,6 +61,14 @@ from (select unnest($1::int2[]), unnest($2::text[]), unnest($3::text[]), unnest(
 
 // SQL returns the statement that takes in as its argument.
 func (in *Insert) SQL() string {
+	if slices.ContainsFunc(in.Rows, func(r Row) bool { return r.hasIDHeader }) {
+		return strings.ReplaceAll(in.verbatimSQL(), headerValues, ownHeaderValues)
+	}
+	return in.verbatimSQL()
+}
+
+// verbatimSQL returns a statement that stores the headers as they are.
+func (in *Insert) verbatimSQL() string {
 	switch {
 	case in.anyScheduled():
 		return "with scheduled as (" + in.into() + scheduledFromJSON + ")\n" + in.into() + fromJSON + lockJSON + " and not_before is null"
@@ -85,7 +95,7 @@ func (in *Insert) Value() (driver.Value, error) {
 func (in *Insert) Bulk() (sql string, args []any) {
 	if in.anyScheduled() {
 		text, _ := in.Value() // cannot fail: rows hold only strings and numbers
-		return in.SQL(), []any{text}
+		return in.verbatimSQL(), []any{text}
 	}
 	shards := make([]int16, len(in.Rows))
 	bodies := make([][]byte, len(in.Rows))

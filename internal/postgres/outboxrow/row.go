@@ -32,6 +32,8 @@ type Row struct {
 	HeaderValues string `json:"header_values"`
 	// Headers is what those encode. It is valid until outbox.Write returns.
 	Headers consumer.Headers `json:"-"`
+
+	hasIDHeader bool
 }
 
 func (r Row) isScheduled() bool { return r.NotBefore != "" }
@@ -85,6 +87,7 @@ func (r *Row) SetHeaders(headers consumer.Headers) {
 	values := make([]string, len(headers))
 	for i, h := range headers {
 		keys[i] = `"` + strings.ReplaceAll(strings.ReplaceAll(h.Key, `\`, `\\`), `"`, `\"`) + `"`
+		r.hasIDHeader = r.hasIDHeader || IsIDHeader(h.Key)
 		values[i] = "NULL"
 		if h.Value != nil {
 			values[i] = `"\\x` + hex.EncodeToString(h.Value) + `"`

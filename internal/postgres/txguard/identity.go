@@ -8,9 +8,6 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 )
 
-// idHeaders are the headers, in lower case, by which receivers commonly deduplicate.
-var idHeaders = []string{"message-id", "id", "ce_id", "ce-id", "cloudevents:id", "cloudevents_id", "idempotency-key", "webhook-id"}
-
 type header struct{ name, value string }
 
 // identities maps the headers that may identify one of a transaction's messages to that message.
@@ -20,16 +17,12 @@ func identitiesOf(messages []*consumer.Message) identities {
 	all := identities{}
 	for _, m := range messages {
 		for _, h := range m.Headers {
-			if len(h.Value) > 0 && (isIDHeader(h.Key) || strings.HasSuffix(m.ID, string(h.Value))) {
+			if len(h.Value) > 0 && (outboxrow.IsIDHeader(h.Key) || strings.HasSuffix(m.ID, string(h.Value))) {
 				all[header{h.Key, string(h.Value)}] = m
 			}
 		}
 	}
 	return all
-}
-
-func isIDHeader(name string) bool {
-	return slices.ContainsFunc(idHeaders, func(known string) bool { return strings.EqualFold(known, name) })
 }
 
 // replaceIn puts the ID of an event into each header that would give it the identity of a message.
@@ -42,7 +35,7 @@ func (all identities) replaceIn(row *outboxrow.Row, reader outboxrow.IDReader) {
 		if m == nil || m.ID == row.ID {
 			continue
 		}
-		if isIDHeader(h.Key) || (reader != nil && reader.ReadsID(m, h.Key)) {
+		if outboxrow.IsIDHeader(h.Key) || (reader != nil && reader.ReadsID(m, h.Key)) {
 			if own == nil {
 				own = slices.Clone(row.Headers)
 			}
