@@ -54,6 +54,7 @@ func rewordedTexts() *strings.Replacer {
 		"see who in pg_locks", "find it in pg_locks",
 		"source of a runner already", "already the source of a runner",
 		"is required, or Batch, and both are nil", "is required unless Batch is set, and both are nil",
+		"*sql.DB is none", "*sql.DB is not a transaction",
 		"running already", "already running",
 		"make the source with Queue or New", "create the source with Queue or New",
 	)
