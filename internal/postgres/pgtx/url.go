@@ -71,6 +71,8 @@ func holdsNames(setting string) bool {
 	switch strings.ToLower(setting) {
 	case "application_name", "options", "role", "search_path", "session_authorization":
 		return true
+	case "lc_messages", "lc_monetary", "lc_numeric", "lc_time": // as in de_DE@euro
+		return true
 	}
 	return strings.Contains(setting, ".") // a setting of the application
 }

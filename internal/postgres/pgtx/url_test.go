@@ -75,6 +75,7 @@ func TestParseConfigAcceptsAnAtSignElsewhere(t *testing.T) {
 		"postgres://localhost:5432/shop?user=app@server&password=p@ss/word",
 		"postgres://app:secret@localhost/shop?application_name=worker@host:1",
 		"postgres://app:secret@localhost?application_name=worker@host",
+		"postgres://app:secret@localhost/shop?lc_monetary=de_DE@euro",
 		"postgres:///shop?host=/run/postgresql@15",
 		"host=localhost user=app@server password='p@ss/w:rd' my.setting=1",
 	} {
