@@ -83,7 +83,7 @@ test-versions: $(services) ## Test on other versions of the servers, and write d
 	$(services) -install $(test_packages) run -- go run ./internal/cmd/versions $(VERSIONS)
 
 .PHONY: bench
-bench: $(services) bench-parts ## Compare with hand-written loops, Watermill, River and DBOS, and update the manual (half an hour)
+bench: $(services) ## Compare with hand-written loops, Watermill, River and DBOS, and update the manual (20 minutes)
 	go -C bench build -o ../bin/bench .
 	cd bench && ../$(services) run -- ../bin/bench $(BENCH_FLAGS)
 
@@ -94,7 +94,7 @@ bench-parts: $(services) ## Run the BenchmarkCompare benchmarks of all modules
 .PHONY: bench-quick
 bench-quick: $(services) ## Run a small version of make bench without saving the results
 	go -C bench build -o ../bin/bench .
-	cd bench && ../$(services) run -- ../bin/bench -rounds 5 -scale 0.5 -skip old-rows-10m,uuidv7-old-10m
+	cd bench && ../$(services) run -- ../bin/bench -rounds 5 -scale 0.2
 
 .PHONY: microbench
 microbench: $(services) bench-parts ## Run the Go benchmarks

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -28,11 +29,7 @@ func TestMain(m *testing.M) {
 func TestContests(t *testing.T) {
 	testmain.SkipUnlessFull(t)
 	servers.RequireShared(t, "DATABASE_URL")
-	for _, h := range slices.Backward(selectHeats(options{rounds: turns.MinRounds, scale: 0.02})) {
-		h.Spare = 10
-		for i, c := range h.Cases {
-			h.Cases[i].OldRows = min(c.OldRows, 1000)
-		}
+	for _, h := range slices.Backward(selectHeats(options{rounds: turns.MinRounds, scale: 0.01})) {
 		t.Run(h.String(), func(t *testing.T) {
 			t.Parallel()
 			testHeat(t, h)
@@ -41,7 +38,7 @@ func TestContests(t *testing.T) {
 }
 
 func testHeat(t *testing.T, h heat) {
-	servers.RequireShared(t, map[string]string{"rabbitmq": "AMQP_URL", "kafka": "KAFKA_BROKERS"}[h.Broker])
+	servers.RequireShared(t, map[string]string{"rabbitmq": "AMQP_URL", "kafka": "KAFKA_BROKERS"}[h.broker])
 	db, err := openDatabase(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -52,9 +49,8 @@ func testHeat(t *testing.T, h heat) {
 		t.Fatal(err)
 	}
 	for i, got := range result.Cases {
-		c := h.Cases[i]
-		counted := got.Trips > 0 && got.Statements > 0
-		if got.PerSecond.Value <= 0 || got.Allocs <= 0 || (c.Rate > 0) != (got.P99 > 0) || !counted {
+		counted := got.Trips > 0 && got.Statements > 0 && got.WAL > 0
+		if got.PerSecond.Value <= 0 || !counted || h.cases[i].keepsRecords() != (got.Disk > 0) {
 			t.Errorf("%+v", got)
 		}
 	}
@@ -68,6 +64,28 @@ func TestContestsNameExistingCases(t *testing.T) {
 				t.Errorf("%s compares %s with %s, and one of them does not exist", c.name, q.name, q.baseline)
 			}
 		}
+	}
+}
+
+// Otherwise make bench would measure a contest and publish nothing, or leave outdated figures behind.
+func TestManualHasABlockForEachContest(t *testing.T) {
+	t.Parallel()
+	marker := regexp.MustCompile(fmt.Sprintf(blockBegin, `(\S+)`))
+	var blocks []string
+	for _, path := range pagePaths() {
+		page, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range marker.FindAllStringSubmatch(string(page), -1) {
+			blocks = append(blocks, m[1])
+		}
+	}
+	want := append(contestNames(), "setup")
+	slices.Sort(blocks)
+	slices.Sort(want)
+	if !slices.Equal(blocks, want) {
+		t.Errorf("the manual has the blocks %v, want %v", blocks, want)
 	}
 }
 
@@ -89,7 +107,7 @@ func TestAuditFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer db.close()
-	schema, err := db.prepare(t.Context(), benchCase{}, nil)
+	schema, err := db.prepare(t.Context(), benchCase{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,13 +5,15 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+
 	"github.com/ackafter/ackafter/consumer"
 )
 
 // broker is a message broker with one queue at a time.
 type broker interface {
 	// create makes an empty queue.
-	create(ctx context.Context, queue string, workers int) error
+	create(ctx context.Context, queue string) error
 	// publish returns after the broker has confirmed every message.
 	publish(ctx context.Context, queue string, orders []order) error
 	delete(ctx context.Context, queue string) error
@@ -19,13 +21,12 @@ type broker interface {
 	version(ctx context.Context) (string, error)
 	// source returns the source that ackafter consumes.
 	source(queue string) (consumer.Source, consumer.IDFunc, error)
-	// feeds returns one feed per worker for the hand-written loops.
-	feeds(ctx context.Context, queue string, workers int) ([]feed, error)
-	// watermill calls handle for each message until ctx is canceled.
-	watermill(ctx context.Context, queue string, workers int, handle watermillHandler) error
+	// feed returns the deliveries for the hand-written loops.
+	feed(ctx context.Context, queue string) (feed, error)
+	watermill(queue string) (message.Subscriber, error)
 }
 
-// feed buffers one worker's deliveries in a channel, as a tuned hand-written loop would.
+// feed buffers deliveries in a channel, as a tuned hand-written loop would.
 type feed interface {
 	messages() <-chan delivery
 	// ack acknowledges everything up to last.
@@ -38,8 +39,7 @@ type delivery struct {
 	raw  any
 }
 
-// prefetch is the RabbitMQ prefetch count and the capacity of a feed. It is ten times the
-// number of messages that four workers process at once.
+// prefetch is the RabbitMQ prefetch count and the capacity of a feed.
 const prefetch = 4000
 
 func openBroker(name string) (broker, error) {

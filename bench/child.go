@@ -2,15 +2,12 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"runtime/pprof"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -20,7 +17,10 @@ import (
 )
 
 // turnTimeout includes the consumer's startup in the first turn.
-const turnTimeout = 2 * time.Minute
+const turnTimeout = time.Minute
+
+// closeTimeout limits the shutdown of a peer.
+const closeTimeout = 10 * time.Second
 
 // work is the state of one case in a child process.
 type work struct {
@@ -30,9 +30,6 @@ type work struct {
 	wire  *wire
 	gate  *gate
 	meter *meter
-	// broken makes the handler fail, and backlogSaved reports that it has done so; see storeBacklog.
-	broken       atomic.Bool
-	backlogSaved bool
 }
 
 // childMain runs one case for as many turns as the parent asks for; see [process].
@@ -42,7 +39,7 @@ func childMain(ctx context.Context) error {
 		return err
 	}
 	defer w.pool.Close()
-	b, err := openBroker(w.Case.Broker)
+	b, err := openBroker(w.Broker)
 	if err != nil {
 		return err
 	}
@@ -73,16 +70,15 @@ func newWork(ctx context.Context) (*work, error) {
 	if err := json.Unmarshal([]byte(os.Getenv(childVariable)), &t); err != nil {
 		return nil, err
 	}
-	w := &work{task: t, sql: newStatements(t.Schema), wire: &wire{}, gate: newGate(t.Case.lanes()), meter: &meter{}}
-	w.wire.setLatency(t.Case.RoundTrip)
+	w := &work{task: t, sql: newStatements(t.Schema), wire: &wire{latency: t.Case.RoundTrip}, gate: newGate(), meter: &meter{}}
 	cfg, err := pgxpool.ParseConfig(os.Getenv("DATABASE_URL"))
 	if err != nil {
 		return nil, err
 	}
-	cfg.MaxConns = int32(cmp.Or(t.Case.Connections, t.Case.Workers+2))
+	cfg.MaxConns = poolSize
 	cfg.ConnConfig.DialFunc = w.wire.wrap(cfg.ConnConfig.DialFunc)
 	cfg.ConnConfig.OnNotice = inbox.OnNotice
-	if t.Case.Kind == kindRiver && t.Case.Tuned {
+	if t.Case.Kind == kindRiver {
 		tuneRiverPlans(cfg)
 	}
 	w.pool, err = pgxpool.NewWithConfig(ctx, cfg)
@@ -92,44 +88,34 @@ func newWork(ctx context.Context) (*work, error) {
 func (w *work) takeTurns(ctx context.Context) error {
 	output := json.NewEncoder(os.Stdout)
 	input := bufio.NewScanner(os.Stdin)
-	recorder := &usageRecorder{wire: w.wire}
+	var sent traffic
 	for round := 0; input.Scan(); round++ {
-		if round == turns.WarmUp {
-			recorder.start()
+		size := w.Case.Turn
+		if round < turns.WarmUp {
+			size = w.Case.WarmUp
 		}
-		perSecond, err := w.turn(ctx, recorder)
+		before := w.wire.traffic()
+		perSecond, err := w.turn(ctx, size)
 		if err != nil {
 			return err
+		}
+		if round >= turns.WarmUp {
+			sent = sent.plus(w.wire.traffic().minus(before))
 		}
 		if err := output.Encode(perSecond); err != nil {
 			return err
 		}
 	}
-	return output.Encode(recorder.usage())
+	return output.Encode(sent)
 }
 
 // turn releases the messages of one turn, waits until they are settled, and returns their rate.
-func (w *work) turn(ctx context.Context, recorder *usageRecorder) (perSecond float64, err error) {
+func (w *work) turn(ctx context.Context, size int) (perSecond float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
-	recorder.endPause()
-	release := w.release
-	if w.Case.Stored {
-		if err := w.storeBacklog(ctx); err != nil {
-			return 0, fmt.Errorf("store a backlog: %w", err)
-		}
-		release = w.retryAll
-	}
-	before := w.wire.traffic()
-	l, err := w.meter.time(ctx, w.Case.Turn, release)
+	l, err := w.meter.time(ctx, size, w.gate.open)
 	if err != nil {
 		return 0, err
 	}
-	recorder.addTurn(l, w.wire.traffic().minus(before))
 	return l.perSecond(w.Middle), nil
-}
-
-func (w *work) release(context.Context) error {
-	w.gate.open(w.Case.Turn)
-	return nil
 }

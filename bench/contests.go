@@ -2,25 +2,28 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strconv"
 )
 
 // contest is a set of cases that take turns with each other. Ratios exist only within a contest.
 type contest struct {
 	name        string
 	brokers     []string
-	workers     []int // nil means one
 	rounds      int
 	comparisons []comparison
-	// unpaired lists cases that appear in no comparison.
-	unpaired []string
-	// middle times only the middle of each turn, for cases that wait for a poll at its start or end.
+	// middle times only the middle of each turn, for cases that wait for a poll or run out of work at its ends.
 	middle bool
-	// counts and background add the traffic during and between turns to the manual.
-	counts, background bool
+	// details selects the table that follows the ratios in the manual.
+	details details
 }
+
+type details int
+
+const (
+	noDetails      details = iota
+	rateDetails            // messages per second, round trips and statements
+	storageDetails         // disk and WAL
+)
 
 // comparison is the ratio of two cases. goal, if not zero, is its minimum.
 type comparison struct {
@@ -30,57 +33,34 @@ type comparison struct {
 
 func bothBrokers() []string { return []string{"rabbitmq", "kafka"} }
 
+// allContests returns the contests in the order in which they run.
 func allContests() []contest {
-	// Where the database is the subject, the faster broker is enough.
-	kafka := []string{"kafka"}
 	return []contest{
-		{name: "throughput", brokers: bothBrokers(), workers: []int{1, 4}, rounds: 30, comparisons: []comparison{
+		{name: "readme", brokers: bothBrokers(), rounds: 40, middle: true, details: rateDetails, comparisons: []comparison{
+			{"app-1-1ms", "hand-10-1ms", 0}, {"readme-1ms", "hand-10-1ms", 1.5}, {"app-queued-1ms", "hand-10-1ms", 0},
+		}},
+		{name: "peers", brokers: bothBrokers(), rounds: 12, middle: true, comparisons: []comparison{
+			{"app-1-1ms", "river-10-1ms", 0}, {"app-1-1ms", "dbos-10-1ms", 0},
+			{"readme-1ms", "river-10-1ms", 1}, {"readme-1ms", "dbos-10-1ms", 1},
+			{"readme-1ms", "river-100-1ms", 0}, {"app-queued-1ms", "river-100-1ms", 0},
+		}},
+		{name: "throughput", brokers: bothBrokers(), rounds: 25, details: rateDetails, comparisons: []comparison{
+			{"app-1", "hand", 0}, {"app-1", "watermill", 0}, {"app-100", "group-ceiling", 0}, {"app-queued", "queued-ceiling", 0},
+		}},
+		{name: "app", brokers: bothBrokers(), rounds: 150, details: rateDetails, comparisons: []comparison{
+			{"app-1", "maxbatch-1", 0.95},
+		}},
+		{name: "runner", brokers: bothBrokers(), rounds: 25, comparisons: []comparison{
 			{"maxbatch-1", "hand", 1}, {"maxbatch-1", "watermill", 0}, {"queued-1", "hand", 0},
 			{"maxbatch-100", "watermill", 0}, {"queued", "watermill", 0}, {"batchhandler", "watermill", 0},
 			{"maxbatch-100", "group-ceiling", 0}, {"queued", "queued-ceiling", 0}, {"batchhandler", "queued-ceiling", 0},
 		}},
-		{name: "app", brokers: bothBrokers(), rounds: 60, counts: true, comparisons: []comparison{
-			{"app-1", "maxbatch-1", 0.95}, {"app-queued", "queued", 0.9},
+		// The WAL depends on the number of messages since the last checkpoint. These rounds have as many
+		// as 100 messages a second bring in the five minutes of PostgreSQL's default checkpoint_timeout.
+		{name: "sizing", brokers: []string{"kafka"}, rounds: 30, details: storageDetails, comparisons: []comparison{
+			{"random-10m", "random", 0}, {"uuidv7-10m", "uuidv7", 0},
 		}},
-		{name: "readme", brokers: bothBrokers(), rounds: 12, middle: true, counts: true, comparisons: []comparison{
-			{"readme-1ms", "hand-10-1ms", 1.5}, {"readme-1ms", "river-10-1ms", 1}, {"readme-1ms", "dbos-10-1ms", 1},
-		}},
-		{name: "protections", brokers: kafka, rounds: 120, counts: true, background: true, comparisons: []comparison{
-			{"rewind-1", "maxbatch-1", 0.97}, {"rewind-queued", "queued", 0.97},
-			{"maxbatch-1", "no-heartbeats-1", 0.99}, {"queued", "no-heartbeats-queued", 0.99},
-		}},
-		{name: "distance", brokers: bothBrokers(), rounds: 30, counts: true, comparisons: []comparison{
-			{"maxbatch-1-1ms", "watermill-1ms", 0}, {"queued-1ms", "watermill-1ms", 0},
-			{"ordered-1ms", "queued-1ms", 0.85}, {"hot-key-1ms", "queued-1ms", 0.5},
-		}},
-		{name: "recovery", brokers: kafka, rounds: 15, middle: true, counts: true, comparisons: []comparison{
-			{"behind-1-1ms", "ordered-1-1ms", 1}, {"behind-1ms", "ordered-1ms", 1},
-			{"hot-key-behind-1ms", "hot-key-1ms", 1}, {"retried-1ms", "queued-1ms", 1},
-		}},
-		{name: "workloads", brokers: bothBrokers(), rounds: 30, comparisons: []comparison{
-			{"duplicates-10", "maxbatch-100", 0.9}, {"duplicates-only", "maxbatch-100", 3},
-			{"failing-1", "maxbatch-100", 0.5}, {"refused-1", "maxbatch-100", 0}, {"queueone", "queued", 0.85},
-		}},
-		{name: "large-table", brokers: kafka, rounds: 30, comparisons: []comparison{
-			{"old-rows-10m", "maxbatch-100", 0.6}, {"uuidv7-old-10m", "uuidv7", 0.9},
-		}},
-		{name: "delay", brokers: bothBrokers(), rounds: 20, unpaired: []string{"latency-1", "latency-100"}},
-		{name: "peers", brokers: kafka, rounds: 12, middle: true, comparisons: peerComparisons("")},
-		{name: "peers-1ms", brokers: kafka, rounds: 12, middle: true, comparisons: peerComparisons("-1ms")},
 	}
-}
-
-func peerComparisons(suffix string) []comparison {
-	var all []comparison
-	for _, pair := range [][2]string{
-		{"ackafter-default", "river-default"}, {"ackafter-default", "dbos-default"},
-		{"ackafter-default", "river-tuned"}, {"ackafter-default", "dbos-tuned"},
-		{"ackafter-workers", "river-tuned"}, {"ackafter-workers", "dbos-tuned"},
-		{"ackafter-tuned", "river-tuned"}, {"ackafter-tuned", "dbos-tuned"},
-	} {
-		all = append(all, comparison{name: pair[0] + suffix, baseline: pair[1] + suffix})
-	}
-	return all
 }
 
 func contestNames() []string {
@@ -92,60 +72,49 @@ func contestNames() []string {
 }
 
 func (c contest) has(name string) bool {
-	return slices.Contains(c.unpaired, name) ||
-		slices.ContainsFunc(c.comparisons, func(q comparison) bool { return q.name == name || q.baseline == name })
+	return slices.ContainsFunc(c.comparisons, func(q comparison) bool { return q.name == name || q.baseline == name })
 }
 
-// heat is one run of a contest, with one broker and one number of workers.
+// heat is one run of a contest with one broker.
 type heat struct {
 	contest contest
-	Broker  string
-	Workers int
-	Rounds  int
-	Cases   []benchCase
-	// Spare is the number of messages that stay in each queue, so that the broker keeps delivering
+	broker  string
+	rounds  int
+	cases   []benchCase
+	// spare is the number of messages that stay in each queue, so that the broker keeps delivering
 	// until the last turn.
-	Spare    int
-	Profiles string
+	spare    int
+	profiles string
 }
 
-func (h heat) String() string { return fmt.Sprintf("%s: %s ×%d", h.contest.name, h.Broker, h.Workers) }
+func (h heat) String() string { return h.contest.name + ": " + h.broker }
 
 // selectHeats returns the heats that the options select.
 func selectHeats(o options) []heat {
 	var heats []heat
 	for _, c := range allContests() {
-		workers := c.workers
-		if workers == nil {
-			workers = []int{1}
-		}
+		cases := c.selectCases(o)
 		for _, broker := range c.brokers {
-			for _, n := range workers {
-				h := heat{contest: c, Broker: broker, Workers: n, Rounds: cmp.Or(o.rounds, c.rounds), Spare: prefetch, Profiles: o.profiles}
-				h.Cases = h.selectCases(o)
-				if selects(o.contests, c.name) && selects(o.brokers, broker) && selects(o.workers, strconv.Itoa(n)) && len(h.Cases) > 0 {
-					heats = append(heats, h)
-				}
+			if selects(o.contests, c.name) && selects(o.brokers, broker) && len(cases) > 0 {
+				heats = append(heats, heat{
+					contest: c, broker: broker, rounds: cmp.Or(o.rounds, c.rounds), cases: cases,
+					spare: int(prefetch * min(o.scale, 1)), profiles: o.profiles,
+				})
 			}
 		}
 	}
 	return heats
 }
 
-func (h heat) selectCases(o options) []benchCase {
+func (c contest) selectCases(o options) []benchCase {
 	var cases []benchCase
-	for _, c := range allCases() {
-		if !h.contest.has(c.Name) || !selects(o.cases, c.Name) || slices.Contains(o.skip, c.Name) {
-			continue
+	for _, one := range allCases() {
+		if c.has(one.Name) && selects(o.cases, one.Name) {
+			one.WarmUp = max(1, int(float64(max(one.Turn, minWarmUp))*o.scale))
+			one.Turn = max(1, int(float64(one.Turn)*o.scale))
+			one.OldRows = int(float64(one.OldRows) * o.scale)
+			cases = append(cases, one)
 		}
-		c.Broker = h.Broker
-		c.Workers = h.Workers
-		perWorker := float64(c.Turn) * o.scale
-		if h.Workers > 1 {
-			perWorker /= 2 // four workers are about twice as fast as one
-		}
-		c.Turn = max(1, int(perWorker)) * h.Workers
-		cases = append(cases, c)
 	}
 	return cases
 }

@@ -13,13 +13,11 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/migrations"
+	"github.com/ackafter/ackafter/retention"
 )
 
 // subscriber is the subscriber name in every case.
 const subscriber = "bench"
-
-// notOld excludes the rows inserted by fill.
-const notOld = "processed_at > '2001-01-01'"
 
 // database sets up and audits the tables in the parent process.
 type database struct{ pool *pgxpool.Pool }
@@ -42,7 +40,7 @@ func (d *database) exec(ctx context.Context, schema, sql string, args ...any) er
 
 // prepare creates the tables of a case and returns their schema. The caller must drop the
 // schema even after an error.
-func (d *database) prepare(ctx context.Context, c benchCase, all []order) (string, error) {
+func (d *database) prepare(ctx context.Context, c benchCase) (string, error) {
 	schema := "bench_" + strings.ToLower(rand.Text()[:10])
 	if err := migrations.Apply(ctx, d.pool, migrations.Config{Schema: schema, Logger: quiet()}); err != nil {
 		return schema, err
@@ -52,18 +50,10 @@ func (d *database) prepare(ctx context.Context, c benchCase, all []order) (strin
 			return schema, err
 		}
 	}
-	if c.AllOld {
-		if err := d.markProcessed(ctx, schema, all); err != nil {
-			return schema, err
-		}
-	}
 	statements := []string{
 		"create table $schema.accounts (id int primary key, balance bigint not null)",
 		fmt.Sprintf("insert into $schema.accounts select n, 0 from generate_series(0, %d) n", accounts-1),
 		"vacuum analyze $schema.processed_messages, $schema.accounts",
-	}
-	if c.NoHeartbeats {
-		statements = append(statements, "drop table $schema.workers, $schema.worker_activity, $schema.pauses")
 	}
 	for _, sql := range statements {
 		if err := d.exec(ctx, schema, sql); err != nil {
@@ -73,28 +63,32 @@ func (d *database) prepare(ctx context.Context, c benchCase, all []order) (strin
 	return schema, nil
 }
 
-// markProcessed inserts deduplication records with body hashes, as a first delivery would.
-func (d *database) markProcessed(ctx context.Context, schema string, all []order) error {
-	_, err := d.pool.CopyFrom(ctx, pgx.Identifier{schema, "processed_messages"}, []string{"subscriber_id", "message_id", "payload_hash"},
-		pgx.CopyFromSlice(len(all), func(i int) ([]any, error) {
-			return []any{subscriber, all[i].ID, all[i].hash()}, nil
-		}))
-	return err
-}
-
-// fill inserts c.OldRows records. Their IDs are spread evenly over the range of random UUIDs, or of past
-// UUIDv7s. They are generated in order, which builds the same index faster.
+// fill inserts c.OldRows records that have not expired. Their IDs are spread evenly over the range of random
+// UUIDs, or of past UUIDv7s. The index is built afterwards, which is far faster, and as full as inserts
+// would have left it: random keys fill a B-tree's pages to 69% on average, and ascending keys to 90%.
 func (d *database) fill(ctx context.Context, schema string, c benchCase) error {
+	// After this pass, the app's cleaner does not read the table during the turns.
+	cleaner, err := retention.New(retention.Config{Pool: d.pool, Schema: schema, Keep: keep, Logger: quiet()})
+	if err != nil {
+		return err
+	}
+	if _, err := cleaner.Clean(ctx); err != nil {
+		return err
+	}
 	prefixes := int64(1) << 32
+	fillFactor := 69
 	if c.UUIDv7 {
 		prefixes = time.Now().Add(-time.Hour).UnixMilli() >> 16
+		fillFactor = 90
 	}
 	id := fmt.Sprintf("lpad(to_hex(n::int8 * %d / %d), 8, '0') || '-0000-7000-8000-000000000000'", prefixes-1, c.OldRows)
 	for _, sql := range []string{
 		"alter table $schema.failed_messages drop constraint failed_messages_processed",
 		"alter table $schema.processed_messages drop constraint processed_messages_pkey",
-		fmt.Sprintf("insert into $schema.processed_messages (subscriber_id, message_id, processed_at) select '%s', %s, '2000-01-01' from (select generate_series(1, %d)) s (n)", subscriber, id, c.OldRows),
-		"alter table $schema.processed_messages add constraint processed_messages_pkey primary key (subscriber_id, message_id)",
+		fmt.Sprintf("insert into $schema.processed_messages (subscriber_id, message_id, payload_hash) "+
+			"select '%s', %s, '0123456789abcdef' from (select generate_series(1, %d)) s (n)", subscriber, id, c.OldRows),
+		fmt.Sprintf("alter table $schema.processed_messages add constraint processed_messages_pkey "+
+			"primary key (subscriber_id, message_id) with (fillfactor = %d)", fillFactor),
 		"alter table $schema.failed_messages add constraint failed_messages_processed foreign key (subscriber_id, message_id) " +
 			"references $schema.processed_messages (subscriber_id, message_id)",
 	} {
@@ -105,17 +99,33 @@ func (d *database) fill(ctx context.Context, schema string, c benchCase) error {
 	return nil
 }
 
+// expected is what the database holds after a case.
+type expected struct{ effects, records, failed int }
+
 // audit checks that the measured run produced the expected rows.
 func (d *database) audit(ctx context.Context, schema string, want expected) error {
 	table := func(name string) string { return pgx.Identifier{schema, name}.Sanitize() }
 	var got expected
 	err := d.pool.QueryRow(ctx, "select (select coalesce(sum(balance), 0)::bigint from "+table("accounts")+
-		"), (select count(*) from "+table("processed_messages")+" where "+notOld+"), (select count(*) from "+table("failed_messages")+")").
-		Scan(&got.effects, &got.processed, &got.failed)
+		"), (select count(*) from "+table("processed_messages")+"), (select count(*) from "+table("failed_messages")+")").
+		Scan(&got.effects, &got.records, &got.failed)
 	if err == nil && got != want {
 		err = fmt.Errorf("the database holds %+v, and there should be %+v", got, want)
 	}
 	return err
+}
+
+// recordSize returns the bytes on disk for each of the records of a schema.
+func (d *database) recordSize(ctx context.Context, schema string, records int) (float64, error) {
+	var total float64
+	err := d.pool.QueryRow(ctx, "select pg_total_relation_size($1::text)", pgx.Identifier{schema, "processed_messages"}.Sanitize()).Scan(&total)
+	return total / float64(records), err
+}
+
+// walPosition returns the number of bytes of WAL that the server has written so far.
+func (d *database) walPosition(ctx context.Context) (position int64, err error) {
+	err = d.pool.QueryRow(ctx, "select (pg_current_wal_insert_lsn() - '0/0')::int8").Scan(&position)
+	return position, err
 }
 
 func (d *database) drop(ctx context.Context, schema string) error {

@@ -7,35 +7,27 @@ import (
 
 // gate holds a consumer's messages back between its turns, while the consumer stays connected.
 // It is safe for concurrent use.
-//
-// Each Kafka partition has its own lane. Otherwise the first partition could take a whole turn, and
-// leave the workers of the others idle.
 type gate struct {
 	mu     sync.Mutex
-	left   []int         // messages that may still pass, by lane
+	left   int           // messages that may still pass
 	opened chan struct{} // closed and replaced by open
 }
 
-func newGate(lanes int) *gate {
-	return &gate{left: make([]int, lanes), opened: make(chan struct{})}
-}
+func newGate() *gate { return &gate{opened: make(chan struct{})} }
 
-// open lets n more messages pass. n is a multiple of the number of lanes.
+// open lets n more messages pass.
 func (g *gate) open(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for lane := range g.left {
-		g.left[lane] += n / len(g.left)
-	}
+	g.left += n
 	close(g.opened)
 	g.opened = make(chan struct{})
 }
 
-// pass waits until a message may pass, and returns how many do, up to limit. The lane is the remainder
-// of position, which is the number of a partition or of an account in it.
-func (g *gate) pass(ctx context.Context, position, limit int) (int, error) {
+// pass waits until a message may pass, and returns how many do, up to limit.
+func (g *gate) pass(ctx context.Context, limit int) (int, error) {
 	for {
-		n, opened := g.take(position, limit)
+		n, opened := g.take(limit)
 		if n > 0 {
 			return n, nil
 		}
@@ -47,11 +39,10 @@ func (g *gate) pass(ctx context.Context, position, limit int) (int, error) {
 	}
 }
 
-func (g *gate) take(position, limit int) (n int, opened <-chan struct{}) {
+func (g *gate) take(limit int) (n int, opened <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	lane := position % len(g.left)
-	n = min(limit, g.left[lane])
-	g.left[lane] -= n
+	n = min(limit, g.left)
+	g.left -= n
 	return n, g.opened
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,7 +18,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
-// apacheKafka has a topic with a partition for each worker.
+// apacheKafka has topics of one partition.
 type apacheKafka struct{ brokers []string }
 
 func newKafka() (broker, error) {
@@ -34,9 +33,13 @@ func (k apacheKafka) client() *kafkago.Client {
 	return &kafkago.Client{Addr: kafkago.TCP(k.brokers...), Timeout: 30 * time.Second}
 }
 
-func (k apacheKafka) create(ctx context.Context, topic string, workers int) error {
+func (k apacheKafka) create(ctx context.Context, topic string) error {
+	return k.createTopic(ctx, topic, 1)
+}
+
+func (k apacheKafka) createTopic(ctx context.Context, topic string, partitions int) error {
 	r, err := k.client().CreateTopics(ctx, &kafkago.CreateTopicsRequest{
-		Topics: []kafkago.TopicConfig{{Topic: topic, NumPartitions: workers, ReplicationFactor: 1}}})
+		Topics: []kafkago.TopicConfig{{Topic: topic, NumPartitions: partitions, ReplicationFactor: 1}}})
 	if err != nil {
 		return err
 	}
@@ -72,7 +75,7 @@ func (k apacheKafka) version(context.Context) (string, error) {
 
 func (k apacheKafka) publish(ctx context.Context, topic string, orders []order) error {
 	w := &kafkago.Writer{Addr: kafkago.TCP(k.brokers...), Topic: topic, RequiredAcks: kafkago.RequireAll,
-		Balancer: kafkago.BalancerFunc(byAccount), BatchSize: 500, BatchTimeout: time.Millisecond, BatchBytes: 10 << 20}
+		BatchSize: 500, BatchTimeout: time.Millisecond, BatchBytes: 10 << 20}
 	defer func() { _ = w.Close() }()
 	for len(orders) > 0 {
 		n := min(len(orders), 2000)
@@ -88,59 +91,37 @@ func (k apacheKafka) publish(ctx context.Context, topic string, orders []order) 
 	return nil
 }
 
-// byAccount chooses the partition that is the account's lane; see [gate].
-func byAccount(m kafkago.Message, partitions ...int) int {
-	account, _ := strconv.Atoi(string(m.Key))
-	return account % len(partitions)
-}
-
 func (k apacheKafka) source(topic string) (consumer.Source, consumer.IDFunc, error) {
 	s, err := kafka.New(kafka.Config{Brokers: k.brokers, Group: topic, Topics: []string{topic}})
 	return s, consumer.HeaderID("message-id"), err
 }
 
-// kafkaFeed is the partition of a worker. One reader reads all of them.
 type kafkaFeed struct {
 	reader *kafkago.Reader
 	ready  chan delivery
 }
 
-func (k apacheKafka) feeds(ctx context.Context, topic string, workers int) ([]feed, error) {
+func (k apacheKafka) feed(ctx context.Context, topic string) (feed, error) {
 	reader := kafkago.NewReader(kafkago.ReaderConfig{Brokers: k.brokers, GroupID: topic, Topic: topic,
 		MinBytes: 1, MaxBytes: 10 << 20, QueueCapacity: prefetch,
 		MaxWait:        500 * time.Millisecond, // Close waits for it
 		CommitInterval: time.Second, StartOffset: kafkago.FirstOffset})
-	var feeds []feed
-	var readies []chan delivery
-	capacity := prefetch
-	if workers > 1 {
-		// One reader serves all partitions. It must not block on one that has finished its turn.
-		capacity = 1 << 20
-	}
-	for range workers {
-		ready := make(chan delivery, capacity)
-		readies = append(readies, ready)
-		feeds = append(feeds, &kafkaFeed{reader, ready})
-	}
+	f := &kafkaFeed{reader, make(chan delivery, prefetch)}
 	go func() {
-		defer func() {
-			for _, r := range readies {
-				close(r)
-			}
-		}()
+		defer close(f.ready)
 		for {
 			m, err := reader.FetchMessage(ctx)
 			if err != nil {
 				return
 			}
 			select {
-			case readies[m.Partition%workers] <- delivery{m.Value, m}:
+			case f.ready <- delivery{m.Value, m}:
 			case <-ctx.Done():
 				return
 			}
 		}
 	}()
-	return feeds, nil
+	return f, nil
 }
 
 func (f *kafkaFeed) messages() <-chan delivery { return f.ready }
@@ -151,16 +132,9 @@ func (f *kafkaFeed) ack(ctx context.Context, last delivery, _ bool) error {
 
 func (f *kafkaFeed) close() { _ = f.reader.Close() }
 
-func (k apacheKafka) watermill(ctx context.Context, topic string, _ int, handle watermillHandler) error {
+func (k apacheKafka) watermill(topic string) (message.Subscriber, error) {
 	cfg := wkafka.DefaultSaramaSubscriberConfig()
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
-	return runRouter(ctx, 1, func(_ int, router *message.Router) error { // Watermill runs one goroutine per partition
-		sub, err := wkafka.NewSubscriber(wkafka.SubscriberConfig{Brokers: k.brokers, ConsumerGroup: topic,
-			Unmarshaler: wkafka.DefaultMarshaler{}, OverwriteSaramaConfig: cfg}, watermill.NopLogger{})
-		if err != nil {
-			return err
-		}
-		addHandler(router, "h", topic, sub, handle)
-		return nil
-	})
+	return wkafka.NewSubscriber(wkafka.SubscriberConfig{Brokers: k.brokers, ConsumerGroup: topic,
+		Unmarshaler: wkafka.DefaultMarshaler{}, OverwriteSaramaConfig: cfg}, watermill.NopLogger{})
 }

@@ -1,11 +1,12 @@
 // Bench compares this library with what people use instead, on real servers:
 //
 //	make bench
-//	make bench BENCH_FLAGS='-contests throughput -brokers kafka -workers 1 -cases hand,maxbatch-1'
+//	make bench BENCH_FLAGS='-contests throughput -brokers kafka -cases hand,app-1'
 //
 // The cases of a contest run in separate processes and take short turns; see package turns. A contest
 // counts only if the database passes an audit. With -write, its results replace the earlier ones in
-// bench/results.json, bench/README.md, docs/scaling.md, docs/benchmarks.svg and docs/peers.md.
+// bench/results.json, bench/README.md, docs/scaling.md and docs/peers.md as soon as it ends. A contest
+// that fails does not stop the others.
 package main
 
 import (
@@ -18,16 +19,16 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // options holds the command-line flags. An empty list selects everything.
 type options struct {
-	contests, brokers, workers, cases []string
-	skip                              []string
-	rounds                            int
-	scale                             float64
-	write                             bool
-	profiles                          string
+	contests, brokers, cases []string
+	rounds                   int
+	scale                    float64
+	write                    bool
+	profiles                 string
 }
 
 func main() {
@@ -62,18 +63,16 @@ func parseOptions(args []string) (options, error) {
 	}
 	list(&o.contests, "contests", "only these contests", contestNames())
 	list(&o.brokers, "brokers", "only these brokers", bothBrokers())
-	list(&o.workers, "workers", "only these numbers of workers", []string{"1", "4"})
 	list(&o.cases, "cases", "only these cases", caseNames())
-	list(&o.skip, "skip", "not these cases", caseNames())
 	flags.IntVar(&o.rounds, "rounds", 0, "turns per case; zero means the contest's own number")
-	flags.Float64Var(&o.scale, "scale", 1, "factor for the number of messages per turn")
+	flags.Float64Var(&o.scale, "scale", 1, "factor for the number of messages per turn, and of old records")
 	flags.BoolVar(&o.write, "write", false, "save the results in bench/results.json and in the manual")
 	flags.StringVar(&o.profiles, "cpuprofile", "", "write a CPU profile of each case to this directory")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	if o.write && len(o.cases)+len(o.skip) > 0 {
-		return o, errors.New("-write would remove the other cases from the manual: select with -contests instead of -cases or -skip")
+	if o.write && len(o.cases) > 0 {
+		return o, errors.New("-write would remove the other cases from the manual: select with -contests instead of -cases")
 	}
 	return o, nil
 }
@@ -85,7 +84,7 @@ func parentMain(ctx context.Context, args []string) error {
 	}
 	heats := selectHeats(o)
 	if len(heats) == 0 {
-		return errors.New("no contest has that combination of cases, brokers and workers")
+		return errors.New("no contest has that combination of cases and brokers")
 	}
 	db, err := openDatabase(ctx)
 	if err != nil {
@@ -96,19 +95,30 @@ func parentMain(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	var failures []error
 	for _, h := range heats {
-		result, err := measure(ctx, db, h)
-		if err != nil {
-			return fmt.Errorf("%s: %w", h, err)
+		if err := runHeat(ctx, db, h, setup, o.write); err != nil {
+			fmt.Printf("\n%s FAILED: %v\n", h, err)
+			failures = append(failures, fmt.Errorf("%s: %w", h, err))
 		}
-		result.Setup = setup
-		fmt.Printf("\n%s, %d rounds, load average %.0f\n%s", h, h.Rounds, result.Load, result.text())
-		if !o.write {
-			continue
-		}
-		if err := save(result); err != nil {
-			return err
+		if ctx.Err() != nil {
+			break
 		}
 	}
-	return nil
+	return errors.Join(failures...)
+}
+
+// runHeat measures a heat, prints its result, and saves it if write is true.
+func runHeat(ctx context.Context, db *database, h heat, s setup, write bool) error {
+	began := time.Now()
+	result, err := measure(ctx, db, h)
+	if err != nil {
+		return err
+	}
+	result.Setup = s
+	fmt.Printf("\n%s, %d rounds in %v, load average %.0f\n%s", h, h.rounds, time.Since(began).Round(time.Second), result.Load, result.text())
+	if !write {
+		return nil
+	}
+	return save(result)
 }

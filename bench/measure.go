@@ -3,8 +3,8 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -13,7 +13,7 @@ import (
 
 const (
 	// heatTimeout allows time to insert 10 million rows twice.
-	heatTimeout    = 30 * time.Minute
+	heatTimeout    = 8 * time.Minute
 	cleanupTimeout = time.Minute
 	// turnPause lets the last acknowledgements and deliveries of a turn finish before the next begins.
 	turnPause = 10 * time.Millisecond
@@ -23,7 +23,7 @@ const (
 func measure(ctx context.Context, db *database, h heat) (result heatResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, heatTimeout)
 	defer cancel()
-	b, err := openBroker(h.Broker)
+	b, err := openBroker(h.broker)
 	if err != nil {
 		return result, err
 	}
@@ -31,12 +31,12 @@ func measure(ctx context.Context, db *database, h heat) (result heatResult, err 
 	contenders := map[string]*contender{}
 	defer func() {
 		for _, c := range contenders {
-			err = errors.Join(err, c.close(ctx))
+			c.close(ctx)
 		}
 	}()
-	for _, c := range h.Cases {
+	for _, c := range h.cases {
 		names = append(names, c.Name)
-		contenders[c.Name] = &contender{db: db, broker: b, task: task{Case: c, Middle: h.contest.middle, Profiles: h.Profiles}}
+		contenders[c.Name] = &contender{db: db, broker: b, task: task{Case: c, Broker: h.broker, Middle: h.contest.middle, Profiles: h.profiles}}
 		if err := contenders[c.Name].prepare(ctx, h); err != nil {
 			return result, fmt.Errorf("prepare %s: %w", c.Name, err)
 		}
@@ -49,7 +49,7 @@ func measure(ctx context.Context, db *database, h heat) (result heatResult, err 
 			return result, fmt.Errorf("start %s: %w", name, err)
 		}
 	}
-	rates, err := turns.Run(h.Rounds, names, func(name string) (float64, error) {
+	rates, err := turns.Run(h.rounds, names, func(name string) (float64, error) {
 		time.Sleep(turnPause)
 		return contenders[name].turn(ctx)
 	})
@@ -72,36 +72,26 @@ type contender struct {
 	broker broker
 	task   task
 
-	want        expected
-	unpublished []order    // with a Rate
-	publisher   *publisher // with a Rate
-	process     *process
+	messages int // that the process handles, including its warm-up
+	turns    int
+	wal      int64 // bytes written during the turns after the warm-up
+	process  *process
 }
 
 // prepare creates the schema and fills the queue. The caller must call close, even after an error.
 func (c *contender) prepare(ctx context.Context, h heat) (err error) {
 	workload := c.task.Case
-	n := (turns.WarmUp + h.Rounds) * workload.Turn
-	all := orders(workload, n+h.Spare)
-	c.want = expect(workload, all[:n])
-	c.task.Schema, err = c.db.prepare(ctx, workload, all[:n])
+	c.messages = turns.WarmUp*workload.WarmUp + h.rounds*workload.Turn
+	c.task.Schema, err = c.db.prepare(ctx, workload)
 	if err != nil {
 		return err
 	}
 	queue := "bench-" + strings.ToLower(rand.Text()[:10])
-	if err := c.broker.create(ctx, queue, workload.Workers); err != nil {
+	if err := c.broker.create(ctx, queue); err != nil {
 		return err
 	}
 	c.task.Queue = queue
-	if workload.Stored {
-		all = all[:workload.Turn]
-	}
-	if workload.Rate == 0 {
-		return c.broker.publish(ctx, queue, all)
-	}
-	c.unpublished = all
-	c.publisher, err = openPublisher(c.broker, queue)
-	return err
+	return c.broker.publish(ctx, queue, orders(workload, c.messages+h.spare))
 }
 
 func (c *contender) start(ctx context.Context) (err error) {
@@ -111,39 +101,69 @@ func (c *contender) start(ctx context.Context) (err error) {
 
 // turn lets the process handle the messages of one turn, and returns its rate.
 func (c *contender) turn(ctx context.Context) (perSecond float64, err error) {
-	c.process.beginTurn()
-	if workload := c.task.Case; workload.Rate > 0 {
-		if err := c.publisher.publishAtRate(ctx, c.unpublished[:workload.Turn], workload.Rate); err != nil {
-			return 0, err
-		}
-		c.unpublished = c.unpublished[workload.Turn:]
+	before, err := c.db.walPosition(ctx)
+	if err != nil {
+		return 0, err
 	}
-	err = c.process.read(&perSecond)
+	perSecond, err = c.process.turn()
+	if err != nil {
+		return 0, err
+	}
+	after, err := c.db.walPosition(ctx)
+	c.turns++
+	if c.turns > turns.WarmUp {
+		c.wal += after - before
+	}
 	return perSecond, err
+}
+
+// usage is what a case has used for each message.
+type usage struct {
+	Trips      float64 `json:"round_trips_per_message"`
+	Statements float64 `json:"statements_per_message"`
+	// WAL includes the handler's update.
+	WAL float64 `json:"wal_bytes_per_message"`
+	// Disk is the size of processed_messages and its index, divided by its rows.
+	Disk float64 `json:"disk_bytes_per_record"`
 }
 
 // finish stops the process, and checks that it has produced the expected rows.
 func (c *contender) finish(ctx context.Context) (usage, error) {
-	u, err := c.process.stop()
+	sent, err := c.process.stop()
 	if err != nil {
-		return u, err
+		return usage{}, err
 	}
-	return u, c.db.audit(ctx, c.task.Schema, c.want)
+	workload := c.task.Case
+	want := expected{effects: c.messages}
+	if workload.keepsRecords() {
+		want.records = workload.OldRows + c.messages
+	}
+	if err := c.db.audit(ctx, c.task.Schema, want); err != nil {
+		return usage{}, err
+	}
+	measured := float64(c.messages - turns.WarmUp*workload.WarmUp)
+	u := usage{Trips: float64(sent.Trips) / measured, Statements: float64(sent.Statements) / measured, WAL: float64(c.wal) / measured}
+	if workload.keepsRecords() {
+		u.Disk, err = c.db.recordSize(ctx, c.task.Schema, want.records)
+	}
+	return u, err
 }
 
-// close removes whatever prepare and start have created, even if ctx is canceled.
-func (c *contender) close(ctx context.Context) error {
+// close removes whatever prepare and start have created, even if ctx is canceled. It only prints its
+// errors, because they do not invalidate the measurement.
+func (c *contender) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	if c.process != nil {
 		c.process.kill()
 	}
-	if c.publisher != nil {
-		c.publisher.close()
+	if err := c.db.drop(ctx, c.task.Schema); err != nil {
+		fmt.Fprintf(os.Stderr, "bench: drop the schema %s: %v\n", c.task.Schema, err)
 	}
-	err := c.db.drop(ctx, c.task.Schema)
-	if c.task.Queue != "" {
-		err = errors.Join(err, c.broker.delete(ctx, c.task.Queue))
+	if c.task.Queue == "" {
+		return
 	}
-	return err
+	if err := c.broker.delete(ctx, c.task.Queue); err != nil {
+		fmt.Fprintf(os.Stderr, "bench: delete the queue %s: %v\n", c.task.Queue, err)
+	}
 }

@@ -19,7 +19,6 @@ type lap struct {
 	size int
 	// The marks are set when none, a tenth, nine tenths and all of the messages are settled.
 	start, early, late, end mark
-	delays                  []time.Duration // from publication to commit, with benchCase.Rate
 }
 
 type mark struct {
@@ -28,15 +27,13 @@ type mark struct {
 }
 
 // time calls release, and waits until size messages are settled.
-func (m *meter) time(ctx context.Context, size int, release func(context.Context) error) (lap, error) {
+func (m *meter) time(ctx context.Context, size int, release func(messages int)) (lap, error) {
 	done := make(chan struct{})
 	m.mu.Lock()
 	m.lap = lap{size: size, start: mark{at: time.Now()}}
 	m.done = done
 	m.mu.Unlock()
-	if err := release(ctx); err != nil {
-		return lap{}, err
-	}
+	release(size)
 	select {
 	case <-done:
 	case <-ctx.Done():
@@ -49,14 +46,13 @@ func (m *meter) time(ctx context.Context, size int, release func(context.Context
 	return m.lap, nil
 }
 
-// add records n messages whose outcomes are committed, and optionally their delays.
-func (m *meter) add(n int, delays ...time.Duration) {
+// add records n messages whose outcomes are committed.
+func (m *meter) add(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := &m.lap
 	previous := l.end.settled
 	l.end = mark{time.Now(), previous + n}
-	l.delays = append(l.delays, delays...)
 	reaches := func(count int) bool { return previous < count && count <= l.end.settled }
 	if reaches(l.size / 10) {
 		l.early = l.end

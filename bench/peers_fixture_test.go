@@ -47,11 +47,11 @@ func newPeerFixture(t *testing.T, ids ...string) *peerFixture {
 	w.db, err = openDatabase(ctx)
 	w.must(err)
 	t.Cleanup(w.db.close)
-	w.schema, err = w.db.prepare(ctx, benchCase{}, nil)
+	w.schema, err = w.db.prepare(ctx, benchCase{})
 	t.Cleanup(func() { w.must(w.db.drop(context.Background(), w.schema)) })
 	w.must(err)
 	w.queue = w.schema
-	w.must(w.rabbit.create(ctx, w.queue, 1))
+	w.must(w.rabbit.create(ctx, w.queue))
 	t.Cleanup(func() { w.must(w.rabbit.delete(context.Background(), w.queue)) })
 	w.must(w.rabbit.do(func(ch *amqp.Channel) error {
 		if err := ch.Confirm(false); err != nil {
@@ -122,7 +122,7 @@ func (w *peerFixture) router(handle peerHandler, middlewares ...message.HandlerM
 	router.AddMiddleware(middlewares...)
 	sub, err := wamqp.NewSubscriber(wamqp.NewDurableQueueConfig(w.rabbit.url), watermill.NopLogger{})
 	w.must(err)
-	addHandler(router, "payments", w.queue, sub, func(ctx context.Context, _ int, _ []byte) error { return handle(ctx, w.db.pool) })
+	router.AddConsumerHandler("payments", w.queue, sub, func(m *message.Message) error { return handle(m.Context(), w.db.pool) })
 	ctx, cancel := context.WithCancel(w.ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- router.Run(ctx) }()

@@ -106,7 +106,7 @@ func newTopic(t *testing.T) *topic {
 	w.must(err)
 	w.kafka = k.(apacheKafka)
 	w.must(w.db.exec(w.ctx, w.schema, "create table $schema.notes (id text primary key)"))
-	w.must(w.kafka.create(w.ctx, w.name, 2))
+	w.must(w.kafka.createTopic(w.ctx, w.name, 2))
 	t.Cleanup(func() { w.must(w.kafka.delete(context.Background(), w.name)) })
 	writer := &kafkago.Writer{Addr: kafkago.TCP(w.kafka.brokers...), Topic: w.name, RequiredAcks: kafkago.RequireAll,
 		BatchTimeout: time.Millisecond, Balancer: kafkago.BalancerFunc(func(m kafkago.Message, _ ...int) int { return int(m.Value[0] - '0') })}

@@ -21,6 +21,7 @@ func isChild() bool { return os.Getenv(childVariable) != "" }
 // task describes the work of one child process.
 type task struct {
 	Case     benchCase
+	Broker   string
 	Queue    string
 	Schema   string
 	Middle   bool // see contest.middle
@@ -28,7 +29,7 @@ type task struct {
 }
 
 // process is a child that runs one case, so that no two cases share a heap or a scheduler. For each line
-// of input, it takes a turn and prints its rate. At the end of its input, it prints its usage and exits.
+// of input, it takes a turn and prints its rate. At the end of its input, it prints its traffic and exits.
 type process struct {
 	cmd      *exec.Cmd
 	input    io.WriteCloser
@@ -65,8 +66,12 @@ func startProcess(ctx context.Context, t task) (*process, error) {
 	return p, nil
 }
 
-// beginTurn returns no error, because the following read reports why the process has ended.
-func (p *process) beginTurn() { _, _ = fmt.Fprintln(p.input) }
+// turn lets the process take a turn, and returns its rate.
+func (p *process) turn() (perSecond float64, err error) {
+	_, _ = fmt.Fprintln(p.input) // read reports why the process has ended
+	err = p.read(&perSecond)
+	return perSecond, err
+}
 
 func (p *process) read(response any) error {
 	if err := p.output.Decode(response); err != nil {
@@ -76,13 +81,13 @@ func (p *process) read(response any) error {
 	return nil
 }
 
-// stop ends the process normally.
-func (p *process) stop() (u usage, err error) {
+// stop ends the process normally, and returns what it has sent during its turns after the warm-up.
+func (p *process) stop() (sent traffic, err error) {
 	_ = p.input.Close()
-	if err := p.read(&u); err != nil {
-		return u, err
+	if err := p.read(&sent); err != nil {
+		return sent, err
 	}
-	return u, p.wait()
+	return sent, p.wait()
 }
 
 func (p *process) wait() error {

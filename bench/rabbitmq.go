@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -41,7 +40,7 @@ func (r rabbitMQ) do(f func(*amqp.Channel) error) error {
 	return f(ch)
 }
 
-func (r rabbitMQ) create(_ context.Context, queue string, _ int) error {
+func (r rabbitMQ) create(_ context.Context, queue string) error {
 	return r.do(func(ch *amqp.Channel) error {
 		_, err := ch.QueueDeclare(queue, true, false, false, false, nil)
 		return err
@@ -73,7 +72,7 @@ func (r rabbitMQ) publish(ctx context.Context, queue string, orders []order) err
 		for _, o := range orders {
 			c, err := ch.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, amqp.Publishing{
 				DeliveryMode: amqp.Persistent, MessageId: o.ID, CorrelationId: o.key(), ContentType: "application/json",
-				Timestamp: time.Unix(0, o.At), Body: o.body()})
+				Timestamp: time.Now(), Body: o.body()})
 			if err != nil {
 				return err
 			}
@@ -100,34 +99,30 @@ type rabbitFeed struct {
 	ready chan delivery
 }
 
-func (r rabbitMQ) feeds(_ context.Context, queue string, workers int) ([]feed, error) {
-	var feeds []feed
-	for range workers {
-		conn, err := amqp.Dial(r.url)
-		if err != nil {
-			return nil, err
-		}
-		ch, err := conn.Channel()
-		if err != nil {
-			return nil, err
-		}
-		if err := ch.Qos(prefetch/workers, 0, false); err != nil {
-			return nil, err
-		}
-		deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
-		if err != nil {
-			return nil, err
-		}
-		f := &rabbitFeed{conn, make(chan delivery, prefetch)}
-		go func() { // the client's delivery channel is unbuffered
-			defer close(f.ready)
-			for d := range deliveries {
-				f.ready <- delivery{d.Body, d}
-			}
-		}()
-		feeds = append(feeds, f)
+func (r rabbitMQ) feed(_ context.Context, queue string) (feed, error) {
+	conn, err := amqp.Dial(r.url)
+	if err != nil {
+		return nil, err
 	}
-	return feeds, nil
+	ch, err := conn.Channel()
+	if err != nil {
+		return nil, err
+	}
+	if err := ch.Qos(prefetch, 0, false); err != nil {
+		return nil, err
+	}
+	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+	if err != nil {
+		return nil, err
+	}
+	f := &rabbitFeed{conn, make(chan delivery, prefetch)}
+	go func() { // the client's delivery channel is unbuffered
+		defer close(f.ready)
+		for d := range deliveries {
+			f.ready <- delivery{d.Body, d}
+		}
+	}()
+	return f, nil
 }
 
 func (f *rabbitFeed) messages() <-chan delivery { return f.ready }
@@ -139,17 +134,8 @@ func (f *rabbitFeed) ack(_ context.Context, last delivery, several bool) error {
 
 func (f *rabbitFeed) close() { _ = f.conn.Close() }
 
-func (r rabbitMQ) watermill(ctx context.Context, queue string, workers int, handle watermillHandler) error {
+func (r rabbitMQ) watermill(string) (message.Subscriber, error) {
 	cfg := wamqp.NewDurableQueueConfig(r.url)
-	cfg.Consume.Qos.PrefetchCount = prefetch / workers
-	return runRouter(ctx, workers, func(i int, router *message.Router) error {
-		sub, err := wamqp.NewSubscriber(cfg, watermill.NopLogger{})
-		if err != nil {
-			return err
-		}
-		addHandler(router, "h"+strconv.Itoa(i), queue, sub, handle)
-		return nil
-	})
+	cfg.Consume.Qos.PrefetchCount = prefetch
+	return wamqp.NewSubscriber(cfg, watermill.NopLogger{})
 }
-
-const closeTimeout = 10 * time.Second

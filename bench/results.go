@@ -17,7 +17,6 @@ import (
 type heatResult struct {
 	Contest string `json:"contest"`
 	Broker  string `json:"broker"`
-	Workers int    `json:"workers"`
 	Rounds  int    `json:"rounds"`
 	Setup   setup  `json:"setup"`
 	// Load is the machine's load average after the last round, or zero if it is unknown.
@@ -40,8 +39,8 @@ type ratioResult struct {
 }
 
 func newHeatResult(h heat, rates turns.Rates, usages map[string]usage) heatResult {
-	r := heatResult{Contest: h.contest.name, Broker: h.Broker, Workers: h.Workers, Rounds: h.Rounds, Load: loadAverage()}
-	for _, c := range h.Cases {
+	r := heatResult{Contest: h.contest.name, Broker: h.broker, Rounds: h.rounds, Load: loadAverage()}
+	for _, c := range h.cases {
 		r.Cases = append(r.Cases, caseResult{c.Name, c.Turn, rates.Rate(c.Name), usages[c.Name]})
 	}
 	for _, q := range h.contest.comparisons {
@@ -56,12 +55,8 @@ func newHeatResult(h heat, rates turns.Rates, usages map[string]usage) heatResul
 func (r heatResult) text() string {
 	var b strings.Builder
 	for _, c := range r.Cases {
-		fmt.Fprintf(&b, "  %-22s %14s msg/s  %6.3f trips  %6.3f statements  %6.2f/s idle  %5.0f allocs  %4d MiB",
-			c.Name, c.rate(), c.Trips, c.Statements, c.Background, c.Allocs, c.PeakRSS>>20)
-		if c.P99 > 0 {
-			fmt.Fprintf(&b, "  p50 %.1f ms  p99 %.1f ms", c.P50, c.P99)
-		}
-		b.WriteByte('\n')
+		fmt.Fprintf(&b, "  %-22s %14s msg/s  %6.3f trips  %6.3f statements  %5.0f bytes of WAL  %4.0f bytes on disk\n",
+			c.Name, c.rate(), c.Trips, c.Statements, c.WAL, c.Disk)
 	}
 	for _, q := range r.Ratios {
 		fmt.Fprintf(&b, "  %-42s %v%s\n", q.Name, q.Ratio, q.verdict())
@@ -99,11 +94,8 @@ func (q ratioResult) verdict() string {
 	return fmt.Sprintf("; goal %v is within the interval", q.Goal)
 }
 
-// The working directory is bench/.
-const (
-	resultsPath = "results.json"
-	chartPath   = "../docs/benchmarks.svg"
-)
+// resultsPath is relative to the working directory, which is bench/.
+const resultsPath = "results.json"
 
 // save replaces the earlier result of the same heat, and renders the manual from all results.
 func save(r heatResult) error {
@@ -122,16 +114,12 @@ func save(r heatResult) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(
-		os.WriteFile(resultsPath, append(data, '\n'), 0o644),
-		os.WriteFile(chartPath, []byte(chart(all)), 0o644),
-		updatePages(all))
+	return errors.Join(os.WriteFile(resultsPath, append(data, '\n'), 0o644), updatePages(all))
 }
 
 // compareHeats orders results as their heats run.
 func compareHeats(a, b heatResult) int {
 	return cmp.Or(
 		cmp.Compare(slices.Index(contestNames(), a.Contest), slices.Index(contestNames(), b.Contest)),
-		cmp.Compare(slices.Index(bothBrokers(), a.Broker), slices.Index(bothBrokers(), b.Broker)),
-		cmp.Compare(a.Workers, b.Workers))
+		cmp.Compare(slices.Index(bothBrokers(), a.Broker), slices.Index(bothBrokers(), b.Broker)))
 }

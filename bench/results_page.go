@@ -77,32 +77,49 @@ func appendNew(list []string, values ...string) []string {
 }
 
 func renderContest(c contest, results []heatResult) string {
-	var cases, ratios table
-	for i, r := range results {
-		column := r.Broker
-		if c.workers != nil {
-			column += fmt.Sprintf(" ×%d", r.Workers)
-		}
-		for _, result := range r.Cases {
-			if result.P99 > 0 {
-				cases.set(result.Name, column+", p50", fmt.Sprintf("%.1f ms", result.P50))
-				cases.set(result.Name, column+", p99", fmt.Sprintf("%.1f ms", result.P99))
-				continue
-			}
-			cases.set(result.Name, column+", messages/s", result.rate())
-			if c.counts && i == len(results)-1 { // counts hardly depend on the broker
-				cases.set(result.Name, "Round trips per message", fmt.Sprintf("%.3f", result.Trips))
-				cases.set(result.Name, "Statements per message", fmt.Sprintf("%.2f", result.Statements))
-			}
-			if c.background {
-				cases.set(result.Name, "Statements per second between turns", fmt.Sprintf("%.1f", result.Background))
-			}
-		}
+	var ratios, cases table
+	for _, r := range results {
 		for _, q := range r.Ratios {
-			ratios.set(q.Name, column, q.Ratio.String())
+			ratios.set(q.Name, r.Broker, q.Ratio.String())
 		}
 	}
+	switch c.details {
+	case rateDetails:
+		cases = rateTable(results)
+	case storageDetails:
+		cases = storageTable(results)
+	}
 	return ratios.markdown("Ratio") + cases.markdown("Case") + "\n" + renderConditions(results) + "\n\n"
+}
+
+// rateTable has the counts of the last broker only, because they hardly depend on the broker.
+func rateTable(results []heatResult) (t table) {
+	for _, r := range results {
+		for _, c := range r.Cases {
+			t.set(c.Name, r.Broker+", messages/s", c.rate())
+		}
+	}
+	for _, r := range results {
+		for _, c := range r.Cases {
+			t.set(c.Name, "Round trips per message", fmt.Sprintf("%.2f", c.Trips))
+			t.set(c.Name, "Statements per message", fmt.Sprintf("%.2f", c.Statements))
+		}
+	}
+	return t
+}
+
+// storageTable also has the totals of a service that handles 100 messages a second.
+func storageTable(results []heatResult) (t table) {
+	const perDay, gigabyte = 100 * 24 * 60 * 60, 1e9
+	for _, r := range results {
+		for _, c := range r.Cases {
+			t.set(c.Name, "Disk per record", roughly(c.Disk)+" B")
+			t.set(c.Name, "WAL per message", roughly(c.WAL)+" B")
+			t.set(c.Name, "Disk for 30 days", fmt.Sprintf("%.0f GB", 30*perDay*c.Disk/gigabyte))
+			t.set(c.Name, "WAL per day", fmt.Sprintf("%.0f GB", perDay*c.WAL/gigabyte))
+		}
+	}
+	return t
 }
 
 // renderConditions lets the reader see whether a contest was measured on a busy machine.

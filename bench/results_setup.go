@@ -34,7 +34,7 @@ func describeSetup(ctx context.Context, db *database, heats []heat) (setup, erro
 	}
 	s.Versions = []string{runtime.Version(), postgres}
 	for _, name := range bothBrokers() {
-		if !slices.ContainsFunc(heats, func(h heat) bool { return h.Broker == name }) {
+		if !slices.ContainsFunc(heats, func(h heat) bool { return h.broker == name }) {
 			continue
 		}
 		b, err := openBroker(name)

@@ -13,22 +13,21 @@ import (
 // wire counts what a pool sends to PostgreSQL, and adds latency to it. It relies on pgx, which writes
 // once per round trip. With TLS, the count of statements is meaningless. It is safe for concurrent use.
 type wire struct {
-	latency, trips, statements atomic.Int64
+	latency           time.Duration
+	trips, statements atomic.Int64
 }
 
-type traffic struct{ trips, statements int64 }
+type traffic struct{ Trips, Statements int64 }
 
 func (t traffic) plus(o traffic) traffic {
-	return traffic{t.trips + o.trips, t.statements + o.statements}
+	return traffic{t.Trips + o.Trips, t.Statements + o.Statements}
 }
 
 func (t traffic) minus(o traffic) traffic {
-	return traffic{t.trips - o.trips, t.statements - o.statements}
+	return traffic{t.Trips - o.Trips, t.Statements - o.Statements}
 }
 
 func (w *wire) traffic() traffic { return traffic{w.trips.Load(), w.statements.Load()} }
-
-func (w *wire) setLatency(d time.Duration) { w.latency.Store(int64(d)) }
 
 func (w *wire) wrap(dial pgconn.DialFunc) pgconn.DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -48,7 +47,7 @@ type wireConn struct {
 func (c wireConn) Write(p []byte) (int, error) {
 	c.wire.trips.Add(1)
 	c.wire.statements.Add(countStatements(p))
-	time.Sleep(time.Duration(c.wire.latency.Load()))
+	time.Sleep(c.wire.latency)
 	return c.Conn.Write(p)
 }
 

@@ -20,54 +20,40 @@ func (w *work) consume(ctx context.Context, b broker) error {
 	case kindApp:
 		return w.runApp(ctx, b)
 	case kindWatermill:
-		return b.watermill(ctx, w.Queue, w.Case.Workers, w.handleForWatermill)
+		return w.runWatermill(ctx, b)
 	case kindRiver:
 		return w.runRiver(ctx, b)
 	case kindDBOS:
 		return w.runDBOS(ctx, b)
 	case kindHandBatches:
-		return w.readFeeds(ctx, b, func(ctx context.Context, ds []delivery) (int, error) { return len(ds), w.handleBatch(ctx, ds) })
+		return w.readFeed(ctx, b, w.handleBatch, w.meter.add)
 	default:
-		return w.readFeeds(ctx, b, func(ctx context.Context, ds []delivery) (int, error) { return 1, w.handleOne(ctx, ds[0].body) })
+		return w.readFeed(ctx, b, func(ctx context.Context, ds []delivery) error { return w.handleOne(ctx, ds[0].body) }, w.meter.add)
 	}
 }
 
-func (w *work) handleForWatermill(ctx context.Context, partition int, body []byte) error {
-	if _, err := w.gate.pass(ctx, partition, 1); err != nil {
-		return err
-	}
-	if err := w.handleOne(ctx, body); err != nil {
-		return err
-	}
-	w.meter.add(1)
-	return nil
-}
+// deliveryHandler returns nil if the deliveries may be acknowledged.
+type deliveryHandler func(context.Context, []delivery) error
 
-// deliveryHandler returns how many of the deliveries it has settled. All of them are acknowledged.
-type deliveryHandler func(context.Context, []delivery) (settled int, err error)
-
-// readFeeds is the hand-written consumer. It runs until ctx is canceled or a loop fails.
-func (w *work) readFeeds(ctx context.Context, b broker, handle deliveryHandler) error {
-	feeds, err := b.feeds(ctx, w.Queue, w.Case.Workers)
+// readFeed is the hand-written consumer. It passes the size of each acknowledged batch to acked, and
+// runs until ctx is canceled or a loop fails.
+func (w *work) readFeed(ctx context.Context, b broker, handle deliveryHandler, acked func(int)) error {
+	f, err := b.feed(ctx, w.Queue)
 	if err != nil {
 		return err
 	}
+	defer f.close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var loops sync.WaitGroup
-	for partition, f := range feeds {
-		for range max(1, w.Case.Concurrency) {
-			loops.Go(func() { cancel(w.loop(ctx, partition, f, handle)) })
-		}
+	for range max(1, w.Case.Workers) {
+		loops.Go(func() { cancel(w.loop(ctx, f, handle, acked)) })
 	}
 	loops.Wait()
-	for _, f := range feeds {
-		f.close()
-	}
 	return context.Cause(ctx)
 }
 
-func (w *work) loop(ctx context.Context, partition int, f feed, handle deliveryHandler) error {
+func (w *work) loop(ctx context.Context, f feed, handle deliveryHandler, acked func(int)) error {
 	var waiting []delivery // at the gate
 	for {
 		var err error
@@ -75,21 +61,18 @@ func (w *work) loop(ctx context.Context, partition int, f feed, handle deliveryH
 		if err != nil {
 			return err
 		}
-		n, err := w.gate.pass(ctx, partition, len(waiting))
+		n, err := w.gate.pass(ctx, len(waiting))
 		if err != nil {
 			return err
 		}
-		settled, err := handle(ctx, waiting[:n])
-		if err != nil {
+		if err := handle(ctx, waiting[:n]); err != nil {
 			return err
 		}
 		if err := f.ack(ctx, waiting[n-1], n > 1); err != nil {
 			return err
 		}
 		waiting = slices.Delete(waiting, 0, n)
-		if settled > 0 {
-			w.meter.add(settled)
-		}
+		acked(n)
 	}
 }
 

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"os"
-	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -15,12 +12,9 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/retention"
 )
 
-var errFailing = errors.New("this order fails")
-
-// keep is the retention period of the cases that have a cleaner.
+// keep is the retention period of the README's worker.
 const keep = 30 * 24 * time.Hour
 
 func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
@@ -41,8 +35,6 @@ func (w *work) runRunner(ctx context.Context, b broker) error {
 		Inbox:      in,
 		MessageID:  id,
 		MaxBatch:   w.Case.MaxBatch,
-		Workers:    w.workersPerStream(),
-		Rewind:     w.Case.Rewind,
 		Logger:     quiet(),
 	}
 	if w.Case.Handler == styleBatch {
@@ -50,25 +42,11 @@ func (w *work) runRunner(ctx context.Context, b broker) error {
 	} else {
 		cfg.Handler = consumer.JSON(w.handle)
 	}
-	if w.Case.Stored {
-		cfg.Observer.Settled = w.countRetries
-		cfg.RetryPoll = 100 * time.Millisecond // only shortens the wait before the timed part of a turn
-	}
-	var parts []consumer.Runnable
-	if w.Case.Ordered {
-		cfg.KeepOrder = true
-		cfg.Horizon = keep / 2
-		cleaner, err := retention.New(retention.Config{Pool: w.pool, Schema: w.Schema, Keep: keep, Logger: quiet()})
-		if err != nil {
-			return err
-		}
-		parts = append(parts, cleaner)
-	}
 	runner, err := consumer.New(cfg)
 	if err != nil {
 		return err
 	}
-	return consumer.RunAll(ctx, append(parts, runner)...)
+	return runner.Run(ctx)
 }
 
 // runApp runs an app with its defaults.
@@ -77,14 +55,10 @@ func (w *work) runApp(ctx context.Context, b broker) error {
 	if err != nil {
 		return err
 	}
-	cfg := ackafter.Config{Schema: w.Schema, Keep: keep, Logger: quiet()}
-	if w.Case.Connections > 0 {
-		cfg.Pool = w.pool
-	} else {
-		cfg.DatabaseURL = os.Getenv("DATABASE_URL")
-		cfg.ConfigurePool = func(c *pgxpool.Config) { c.ConnConfig.DialFunc = w.wire.wrap(c.ConnConfig.DialFunc) }
-	}
-	app, err := ackafter.Open(ctx, cfg)
+	app, err := ackafter.Open(ctx, ackafter.Config{
+		DatabaseURL: os.Getenv("DATABASE_URL"), Schema: w.Schema, Keep: keep, Logger: quiet(),
+		ConfigurePool: func(c *pgxpool.Config) { c.ConnConfig.DialFunc = w.wire.wrap(c.ConnConfig.DialFunc) },
+	})
 	if err != nil {
 		return err
 	}
@@ -93,31 +67,20 @@ func (w *work) runApp(ctx context.Context, b broker) error {
 		Name:     subscriber,
 		Source:   meteredSource{source, w},
 		Handler:  consumer.JSON(w.handle),
-		Workers:  w.workersPerStream(),
+		Workers:  w.Case.Workers,
 		MaxBatch: w.Case.MaxBatch,
 	})
 	return app.Run(ctx)
 }
 
-func (w *work) workersPerStream() int {
-	return cmp.Or(w.Case.Concurrency, w.Case.Workers/w.Case.lanes())
-}
-
 func (w *work) handle(ctx context.Context, tx pgx.Tx, o order) error {
-	if w.broken.Load() || (o.Fail && w.Case.Refused) {
-		return consumer.Permanent(errFailing)
-	}
 	switch w.Case.Handler {
 	case styleQueue:
 		return inbox.Queue(tx, w.sql.update, o.Account, o.Amount)
 	case styleQueueOne:
 		return inbox.QueueOne(tx, w.sql.update, o.Account, o.Amount)
 	}
-	_, err := tx.Exec(ctx, w.sql.update, o.Account, o.Amount)
-	if err == nil && o.Fail {
-		return consumer.Permanent(errFailing)
-	}
-	return err
+	return inbox.ExecOne(ctx, tx, w.sql.update, o.Account, o.Amount)
 }
 
 func (w *work) handleSetBased(ctx context.Context, tx pgx.Tx, ms []*consumer.Message) error {
@@ -133,19 +96,6 @@ func (w *work) handleSetBased(ctx context.Context, tx pgx.Tx, ms []*consumer.Mes
 	}
 	_, err := tx.Exec(ctx, w.sql.updateAll, ids, amounts)
 	return err
-}
-
-// countRetries meters the messages of a stored backlog, which are not acknowledged a second time.
-func (w *work) countRetries(_ context.Context, settlements []consumer.Settlement) {
-	n := 0
-	for _, s := range settlements {
-		if s.Retried && s.Verdict == consumer.Processed {
-			n++
-		}
-	}
-	if n > 0 {
-		w.meter.add(n)
-	}
 }
 
 // meteredSource passes messages through the gate, and counts acknowledgements, which follow the commit.
@@ -179,11 +129,7 @@ func (s *meteredStream) Next(ctx context.Context, limit int) ([]*consumer.Messag
 		}
 		s.waiting = ms
 	}
-	account, err := strconv.Atoi(string(s.waiting[0].Key))
-	if err != nil {
-		return nil, err
-	}
-	n, err := s.work.gate.pass(ctx, account, min(limit, len(s.waiting)))
+	n, err := s.work.gate.pass(ctx, min(limit, len(s.waiting)))
 	if err != nil {
 		return nil, err
 	}
@@ -195,12 +141,6 @@ func (s *meteredStream) Next(ctx context.Context, limit int) ([]*consumer.Messag
 // Ack implements consumer.Stream.
 func (s *meteredStream) Ack(ctx context.Context, ms ...*consumer.Message) error {
 	err := s.Stream.Ack(ctx, ms...)
-	var delays []time.Duration
-	if s.work.Case.Rate > 0 {
-		for _, m := range ms {
-			delays = append(delays, time.Since(publishedAt(m.Body)))
-		}
-	}
-	s.work.meter.add(len(ms), delays...)
+	s.work.meter.add(len(ms))
 	return err
 }

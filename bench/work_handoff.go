@@ -1,9 +1,6 @@
 package main
 
-import (
-	"context"
-	"sync"
-)
+import "context"
 
 // handoff moves messages from the broker into a library that stores them and runs them later, as River
 // and DBOS do. A message is acknowledged once it is stored, but counts only when its effect is committed.
@@ -12,8 +9,6 @@ type handoff struct {
 	// running has an element for each stored message whose effect is not committed. Its capacity acts
 	// like a prefetch count, so that storing and running overlap throughout a turn.
 	running chan struct{}
-	// seen holds message IDs. Only the meter uses it: the library receives every duplicate.
-	seen sync.Map
 }
 
 func newHandoff(w *work, window int) *handoff {
@@ -22,26 +17,22 @@ func newHandoff(w *work, window int) *handoff {
 
 // run calls store with each batch of deliveries until ctx is canceled.
 func (h *handoff) run(ctx context.Context, b broker, store func(context.Context, []order) error) error {
-	return h.work.readFeeds(ctx, b, func(ctx context.Context, ds []delivery) (settled int, err error) {
+	handle := func(ctx context.Context, ds []delivery) (err error) {
 		batch := make([]order, len(ds))
 		for i, d := range ds {
 			batch[i], err = decode(d.body)
 			if err != nil {
-				return 0, err
-			}
-			_, duplicate := h.seen.LoadOrStore(batch[i].ID, nil)
-			if duplicate {
-				settled++
-				continue
+				return err
 			}
 			select {
 			case h.running <- struct{}{}:
 			case <-ctx.Done():
-				return 0, ctx.Err()
+				return ctx.Err()
 			}
 		}
-		return settled, store(ctx, batch)
-	})
+		return store(ctx, batch)
+	}
+	return h.work.readFeed(ctx, b, handle, func(int) {})
 }
 
 // committed records the effect of one message.

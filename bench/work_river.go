@@ -44,13 +44,10 @@ func (w *work) runRiver(ctx context.Context, b broker) error {
 	if _, err := migrator.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
 		return err
 	}
-	cfg := &river.Config{Schema: w.Schema, Workers: river.NewWorkers(), Logger: quiet()}
-	queue := river.QueueConfig{MaxWorkers: 100} // required, and the value in River's examples
-	if w.Case.Tuned {
-		queue.MaxWorkers = 200
-		cfg.FetchCooldown = 2 * time.Millisecond
-		cfg.FetchPollInterval = 20 * time.Millisecond
-	}
+	// With its default intervals, River fetches jobs only ten times a second.
+	cfg := &river.Config{Schema: w.Schema, Workers: river.NewWorkers(), Logger: quiet(),
+		FetchCooldown: 2 * time.Millisecond, FetchPollInterval: 20 * time.Millisecond}
+	queue := river.QueueConfig{MaxWorkers: 200}
 	cfg.Queues = map[string]river.QueueConfig{river.QueueDefault: queue}
 	h := newHandoff(w, 3*queue.MaxWorkers)
 	river.AddWorker(cfg.Workers, river.WorkFunc(func(ctx context.Context, job *river.Job[riverJob]) error {
@@ -85,12 +82,8 @@ func (w *work) workRiverJob(ctx context.Context, job *river.Job[riverJob]) error
 
 func insertRiverJobs(ctx context.Context, client *river.Client[pgx.Tx], batch []order) error {
 	var jobs []river.InsertManyParams
-	included := map[string]bool{} // one statement cannot upsert a row twice
 	for _, o := range batch {
-		if !included[o.ID] {
-			included[o.ID] = true
-			jobs = append(jobs, river.InsertManyParams{Args: riverJob{o.ID, o.Account, o.Amount}})
-		}
+		jobs = append(jobs, river.InsertManyParams{Args: riverJob(o)})
 	}
 	if len(jobs) == 1 {
 		_, err := client.Insert(ctx, jobs[0].Args, nil)
