@@ -15,6 +15,10 @@ import (
 const (
 	// pollInterval is how often the checkpoints are verified, and a blocked step is retried.
 	pollInterval = time.Second
+	// idlePollInterval applies to the verification after idleAfter without a claim or an error. It only
+	// delays the start of a replay: claims and timers detect another server by themselves.
+	idlePollInterval = 15 * time.Second
+	idleAfter        = time.Minute
 	// storeTimeout limits each call of the Store.
 	storeTimeout = 5 * time.Second
 )

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/internal/syncutil"
@@ -21,6 +22,7 @@ type Keeper struct {
 	stop     context.CancelFunc // stops the source
 	turn     chan struct{}      // a lock: one use of the store at a time, and so one connection
 	attached atomic.Bool
+	claimed  atomic.Bool // a message was claimed since watch last looked
 	changed  atomic.Bool // the database has changed, so nothing more may be saved
 
 	mu         sync.Mutex // also guards the fields of each Tracker
@@ -36,6 +38,7 @@ func (k *Keeper) ServerFor(store Store) string {
 	if k.guard.Store != store {
 		return ""
 	}
+	k.claimed.Store(true)
 	return k.server
 }
 
@@ -153,8 +156,19 @@ func (k *Keeper) load(ctx context.Context, partitions ...Partition) (map[Partiti
 // watch verifies the checkpoints until ctx is canceled. Without it, an idle partition would not
 // notice a failover until its next message.
 func (k *Keeper) watch(ctx context.Context) {
+	activeAt := time.Now()
+	var verifiedAt time.Time
 	for syncutil.Sleep(ctx, pollInterval) {
-		_ = k.useStore(ctx, k.verify) // the runner reports an outage, and the next call retries
+		if k.claimed.Swap(false) {
+			activeAt = time.Now()
+		}
+		if time.Since(activeAt) > idleAfter && time.Since(verifiedAt) < idlePollInterval {
+			continue
+		}
+		verifiedAt = time.Now()
+		if err := k.useStore(ctx, k.verify); err != nil { // the runner reports an outage
+			activeAt = time.Now()
+		}
 	}
 }
 
