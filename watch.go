@@ -4,14 +4,18 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/outbox"
 )
@@ -40,10 +44,10 @@ func newWatch(cfg Config, pool *pgxpool.Pool, consumers []consumer.Config[pgx.Tx
 	return w
 }
 
-// Run implements consumer.Runnable. It checks less often over time, down to once a minute.
+// Run implements consumer.Runnable. It checks less often over time, down to every five minutes.
 func (w *watch) Run(ctx context.Context) error {
 	checks := []func(context.Context) error{w.checkOutbox, w.checkWorkers}
-	for delay := time.Second; syncutil.Sleep(ctx, delay); delay = min(2*delay, time.Minute) {
+	for delay := time.Second; syncutil.Sleep(ctx, delay); delay = min(2*delay, 5*time.Minute) {
 		// A check ends if its table is missing or the role may not read it. The parts report other errors.
 		checks = slices.DeleteFunc(checks, func(check func(context.Context) error) bool { return pgerr.IsUndefinedOrDenied(check(ctx)) })
 	}
@@ -74,23 +78,40 @@ func readIndexed[T any](ctx context.Context, w *watch, table, sql string, scan p
 	return found, err
 }
 
-// waitingDestinationsSQL skips through the primary key to the first event of each shard and destination.
-// It selects the destinations of those that another process has had five seconds to publish.
+// waitingDestinationsSQL skips through the primary key to the first event of each shard and destination in
+// {range}. It selects the destinations of those that another process has had five seconds to publish.
 const waitingDestinationsSQL = `with recursive heads as (
-	(select shard, destination, created_at from %[1]s order by shard, destination, seq limit 1)
+	select first.* from generate_series(0, {shards} - 1) n, lateral (select shard, destination, created_at from %[1]s
+		where shard = n::int2 and {range} order by destination, seq limit 1) first
 	union all
 	select following.* from heads, lateral (select shard, destination, created_at from %[1]s
-		where (shard, destination) > (heads.shard, heads.destination) order by shard, destination, seq limit 1) following)
+		where shard = heads.shard and destination > heads.destination and {range} order by destination, seq limit 1) following)
 select distinct destination from (select * from heads limit 1000) sample where created_at < now() - interval '5 seconds'`
+
+// unpublishedRanges returns conditions for the destinations before, between and after those of the app. A
+// scan of the app's own would pass every published event that an old snapshot keeps.
+func (w *watch) unpublishedRanges() (ranges []string) {
+	lower := "true"
+	for _, destination := range slices.Sorted(maps.Keys(w.published)) {
+		literal := strings.ReplaceAll(pgtext.Literal(destination), "%", "%%") // see readIndexed
+		ranges = append(ranges, lower+" and destination < "+literal)
+		lower = "destination > " + literal
+	}
+	return append(ranges, lower)
+}
 
 // checkOutbox warns about events that wait although the app has no publisher for them.
 func (w *watch) checkOutbox(ctx context.Context) error {
-	destinations, err := readIndexed(ctx, w, "outbox", waitingDestinationsSQL, pgx.RowTo[string])
-	for _, destination := range destinations {
-		if !w.published[destination] {
+	for _, condition := range w.unpublishedRanges() {
+		sql := strings.NewReplacer("{shards}", fmt.Sprint(outboxrow.Shards), "{range}", condition).Replace(waitingDestinationsSQL)
+		destinations, err := readIndexed(ctx, w, "outbox", sql, pgx.RowTo[string])
+		if err != nil {
+			return err
+		}
+		for _, destination := range destinations {
 			w.warn(ctx, "events are waiting, and this app has no publisher for their destination: "+
 				"call App.Publish or App.Local, or check the process that publishes them", "ackafter.destination", destination)
 		}
 	}
-	return err
+	return nil
 }

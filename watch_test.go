@@ -9,8 +9,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/webhook"
 )
 
@@ -74,4 +76,18 @@ func TestTwoNamesForOneWebhookAreReported(t *testing.T) {
 	f.eventually(func() bool {
 		return f.log.count("ackafter.subscriber=ledger other=mail") == 1 && f.log.count("ackafter.subscriber=mail other=ledger") == 1
 	})
+}
+
+func TestUnpublishedDestinationsAroundPublishedOnesCauseAWarning(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	app := f.open()
+	for _, destination := range []string{"b's", "d%s"} {
+		app.Publish(memory.NewPublisher(memory.New()), func(c *outbox.Config) { c.Destination = destination })
+	}
+	f.MustExec(t, `insert into %s.outbox (shard, destination, id, aggregatetype, type, created_at)
+		select 15, d, d, 'topic', '', now() - interval '1 minute' from unnest('{a, c, cc, e}'::text[]) d`)
+	f.start(app)
+
+	f.eventually(func() bool { return f.log.count("has no publisher") == 4 })
 }
