@@ -3,6 +3,7 @@ package ackafter_test
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/outbox"
@@ -75,10 +77,10 @@ func (f *costFixture) exec(sql string, args ...any) {
 	require.NoError(f.t, err)
 }
 
-// run starts a consumer whose handler writes an event. It fails once for a message that has a type.
-func (f *costFixture) run() {
+// run starts a consumer whose handler writes an event. The handler fails once for a message that has a type.
+func (f *costFixture) run(source consumer.Source) {
 	failed := map[string]bool{}
-	f.app.Consume(ackafter.Consumer{Name: "billing", Source: f.broker,
+	f.app.Consume(ackafter.Consumer{Name: "billing", Source: source,
 		Configure: func(c *consumer.Config[pgx.Tx]) { c.Attempts = 1 },
 		Handler: consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 			if m.Type != "" && !failed[m.ID] {
@@ -108,19 +110,41 @@ func (f *costFixture) count(work func()) map[int64]usage {
 	return all
 }
 
+// checkpointedSource makes the runner verify checkpoints, as it does for Kafka. A real broker cannot
+// run in simulated time.
+type checkpointedSource struct{ consumer.Source }
+
+func (checkpointedSource) Traits() consumer.Traits { return consumer.Traits{Rewinds: true} }
+
+func (s checkpointedSource) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
+	checkpoint.Attach(ctx)
+	return s.Source.Run(ctx, serve)
+}
+
 func TestIdleConsumerSendsTwoStatementsASecond(t *testing.T) {
-	testCost(t, func(f *costFixture) {
-		const seconds = 300
-		f.run()
-		time.Sleep(3 * time.Minute)
-		var total int
-		for _, u := range f.count(func() { time.Sleep(seconds * time.Second) }) {
-			f.t.Logf("%4d %.100q", u.calls, u.sql)
-			total += u.calls
-		}
-		require.Greater(f.t, total, seconds, "it polls for retries every second")
-		require.LessOrEqual(f.t, total, 2*seconds)
-	})
+	for _, checkpoints := range []bool{false, true} {
+		t.Run(fmt.Sprint("checkpoints=", checkpoints), func(t *testing.T) {
+			testCost(t, func(f *costFixture) {
+				const seconds = 600
+				var source consumer.Source = f.broker
+				if checkpoints {
+					source = checkpointedSource{source}
+				}
+				f.run(source)
+				time.Sleep(5 * time.Minute)
+				var total int
+				var verified bool
+				for _, u := range f.count(func() { time.Sleep(seconds * time.Second) }) {
+					f.t.Logf("%4d %.100q", u.calls, u.sql)
+					total += u.calls
+					verified = verified || strings.Contains(u.sql, "next_offset")
+				}
+				require.Equal(f.t, checkpoints, verified)
+				require.Greater(f.t, total, seconds, "it polls for retries every second")
+				require.LessOrEqual(f.t, total, 2*seconds)
+			})
+		})
+	}
 }
 
 // traffic sends new messages, a duplicate and a message that needs a retry, and then leaves the app idle.
@@ -133,7 +157,7 @@ func (f *costFixture) traffic() {
 		f.exec("update ackafter.failed_messages set next_attempt_at = now() where message_id = $1", id+"-retried")
 		time.Sleep(3 * time.Second)
 	}
-	time.Sleep(time.Minute)
+	time.Sleep(5 * time.Minute) // the longest interval of a periodic statement
 }
 
 // store adds n records, and n failed messages that are due after the given interval, or never.
@@ -145,37 +169,31 @@ insert into ackafter.failed_messages (subscriber_id, message_id, reason, error, 
 select 'billing', id, 'failed', '', 1, now() + $2::text::interval, '', '', convert_to(id, 'utf8'), 'x', '{}', '{}', '' from ids`, n, dueIn)
 }
 
-// passBacklog leaves the dead rows of n retries and n events.
-func (f *costFixture) passBacklog(n int) {
+// drainBacklog inserts and deletes n retries and n events, which leaves their dead rows.
+func (f *costFixture) drainBacklog(n int) {
 	hourAgo := "-1 hour"
 	f.store(n, &hourAgo)
 	f.exec(`insert into ackafter.outbox (shard, id, aggregatetype, type) select i % 16, i, 'booked', 'booked' from generate_series(1, $1::int) i`, n)
 	f.exec("delete from ackafter.failed_messages where next_attempt_at is not null; delete from ackafter.outbox")
 }
 
-// The app runs throughout, so each state meets the plans that the server has cached in the previous one.
+// The app runs throughout, so each state uses the plans that the server has cached in the previous one.
 func TestPagesReadDoNotGrowWithTablesOrTheirHistory(t *testing.T) {
 	testCost(t, func(f *costFixture) {
 		const (
 			rows  = 1000
 			slack = 40 // an empty table has no pages at all
-			// This statement reads a subscriber's failed messages. An idle consumer does not send it.
-			sequenceCheck = "failed_messages_sequence_seq"
-			// These statements pass the dead rows that a snapshot keeps. An idle app sends them once a minute.
-			dueCount         = ") waiting"
-			unpublishedCheck = "select distinct destination"
-			// So does the dispatcher's read of the outbox.
-			outboxRead = "pg_relation_filenode"
 		)
 		f.exec("vacuum analyze")
 		f.app.Publish(memory.NewPublisher(memory.New()), func(c *outbox.Config) { c.Poll = 2 * time.Second })
-		f.run()
+		f.run(f.broker)
 		f.traffic()
 		fresh := f.count(f.traffic)
 		require.Greater(f.t, len(fresh), 20)
-		check := func(state string, exceptions ...string) {
+		check := func(state string, exempt ...string) {
 			for id, u := range f.count(f.traffic) {
-				if slices.ContainsFunc(exceptions, func(part string) bool { return strings.Contains(u.sql, part) }) {
+				if slices.ContainsFunc(exempt, func(part string) bool { return strings.Contains(u.sql, part) }) {
+					f.t.Logf("%s: %d pages in %d calls of %.100q", state, u.pages, u.calls, u.sql)
 					continue
 				}
 				before := fresh[id].pages / max(1, fresh[id].calls)
@@ -184,25 +202,29 @@ func TestPagesReadDoNotGrowWithTablesOrTheirHistory(t *testing.T) {
 		}
 
 		f.store(rows, nil)
-		check("more rows", sequenceCheck)
+		check("more rows")
 		f.store(9*rows, nil)
-		check("ten times the rows", sequenceCheck)
+		check("ten times the rows")
 
 		f.exec("delete from ackafter.failed_messages")
-		f.passBacklog(10 * rows)
+		f.drainBacklog(10 * rows)
 		f.exec("vacuum (analyze, truncate false)")
 		f.traffic()
 		f.store(10*rows, nil)
-		check("statistics that show empty tables", sequenceCheck)
+		check("statistics that show empty tables")
 
 		f.exec("vacuum analyze")
 		_, err := f.connect().Exec(f.t.Context(), "begin isolation level repeatable read; select 1")
 		require.NoError(f.t, err)
-		f.passBacklog(10 * rows)
-		for range 120 { // the reports of an hour
+		f.drainBacklog(10 * rows)
+		for range 120 { // the heartbeats of an hour
 			f.exec("update ackafter.workers set seen_at = now()")
 		}
 		f.traffic()
-		check("an old snapshot", sequenceCheck, dueCount, unpublishedCheck, outboxRead)
+		// Polls start at a remembered position. At longer intervals, these two statements start at the beginning
+		// of their index instead, to find rows that a late commit, an operator or a restore has put below that
+		// position. They must then read the entries of the deleted rows that the snapshot can still see.
+		const countOfDueRetries, outboxPoll = ") waiting", "with ordinality as shards"
+		check("an old snapshot", countOfDueRetries, outboxPoll)
 	})
 }

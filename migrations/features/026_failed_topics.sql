@@ -15,11 +15,21 @@ do $index$ begin
 end $index$;
 -- +goose StatementEnd
 
+-- Workers check that no row is above the sequence. The expression keeps the index out of the plans of
+-- statements that sort the rows of one key.
+-- +goose StatementBegin
+do $index$ begin
+	if pg_catalog.pg_relation_size(pg_catalog.pg_typeof(null::ackafter.failed_messages)::pg_catalog.text) operator(pg_catalog.<) 1000000 then
+		create index failed_messages_newest on ackafter.failed_messages ((sequence operator(pg_catalog.-) 0));
+	end if;
+end $index$;
+-- +goose StatementEnd
+
 insert into ackafter.features (name, version) values ('failed_topics', 1);
 
 ---- create above / drop below ----
 
 -- +goose Down
 
-drop index if exists ackafter.failed_messages_topic;
+drop index if exists ackafter.failed_messages_topic, ackafter.failed_messages_newest;
 delete from ackafter.features where name operator(pg_catalog.=) 'failed_topics';

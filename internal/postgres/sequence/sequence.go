@@ -6,6 +6,7 @@
 package sequence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,19 +24,20 @@ var ErrOutOfOrder = errors.New("rows would be processed out of order")
 type Column struct {
 	Schema, Table, Name string
 	InsertedAt          string // the column that holds each row's insertion time
+	Indexed             string // the column as an index has it; empty means Name
 }
 
 // Outbox returns the column that orders unpublished events.
-func Outbox(schema string) Column { return Column{schema, "outbox", "seq", "created_at"} }
+func Outbox(schema string) Column { return Column{schema, "outbox", "seq", "created_at", ""} }
 
 // FailedMessages returns the column that orders the failed messages of one key.
 func FailedMessages(schema string) Column {
-	return Column{schema, "failed_messages", "sequence", "failed_at"}
+	return Column{schema, "failed_messages", "sequence", "failed_at", "sequence - 0"}
 }
 
 // WebhookDeliveries returns the column that orders stored webhooks.
 func WebhookDeliveries(schema string) Column {
-	return Column{schema, "webhook_deliveries", "seq", "received_at"}
+	return Column{schema, "webhook_deliveries", "seq", "received_at", ""}
 }
 
 // DB is a pool or a connection. It must not be in a transaction.
@@ -146,21 +148,21 @@ func (m *Monitor) expand(sql, name string) string {
 		table = m.Column.Schema + "." + m.Column.Table
 	}
 	return strings.NewReplacer("{table}", table, "{column}", m.Column.Name, "{time}", m.Column.InsertedAt,
-		"{sequence}", name, "{where}", where, "{cutoff}", cutoff).Replace(sql)
+		"{indexed}", cmp.Or(m.Column.Indexed, m.Column.Name), "{sequence}", name, "{where}", where, "{cutoff}", cutoff).Replace(sql)
 }
 
 const (
-	// The statistics of a queue table are usually stale, and would often lead to a sequential scan.
-	settingsSQL = `select set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true)`
+	// The statistics of a queue table are usually stale, and would often lead to a scan of all its rows.
+	settingsSQL = `select set_config('enable_seqscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true)`
 
 	catalogSQL = `select name, seqcache, has_sequence_privilege(seqrelid, 'select'), quote_ident(current_user)
 from pg_get_serial_sequence($1::text, $2::text) name join pg_catalog.pg_sequence on seqrelid = name::regclass`
 
 	// A statement reads the sequence after it takes its snapshot, so a concurrent insert never matches.
-	aboveSequence = `{column} > (select last_value - (not is_called)::int from {sequence})`
+	aboveSequence = `{indexed} > (select last_value - (not is_called)::int from {sequence})`
 
-	// cutoffSQL returns null unless a selected row is above the sequence.
-	cutoffSQL = `select case when exists (select from {table} where {where} and ` + aboveSequence + `)
+	// cutoffSQL returns null unless a selected row is above the sequence. The "order by" selects the index.
+	cutoffSQL = `select case when (select true from {table} where {where} and ` + aboveSequence + ` order by {indexed} limit 1)
 	then (select max({time}) from {table} where ` + aboveSequence + `) end`
 
 	// invertedSQL returns the cutoff while a row inserted after it sorts before an older row.
