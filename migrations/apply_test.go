@@ -77,7 +77,7 @@ func TestFilesWhateverTheSearchPath(t *testing.T) {
 	want := catalog(t, admin, applied(t, admin, "plain_"))
 
 	pool, schema := connect(t, parameter("search_path", evil+", pg_catalog")), newSchema(t, "path_")
-	for _, m := range loaded(t, schema) {
+	for _, m := range loadAll(schema) {
 		run(t, pool, m.up)
 	}
 	require.Equal(t, want, catalog(t, admin, schema))
@@ -119,7 +119,7 @@ func TestAFailedMigrationLeavesThoseBeforeItAndNothingOfItself(t *testing.T) {
 	require.NoError(t, err)
 	broken := migration{version: Version + 1, name: "broken", up: "create table " + quote(schema, "half") + " (); select 1/0;"}
 
-	err = applyAll(testContext(t), pool, cfg, append(loaded(t, schema), broken))
+	err = applyAll(testContext(t), pool, cfg, append(loadAll(schema), broken))
 
 	require.ErrorContains(t, err, "broken")
 	require.ErrorContains(t, err, "division by zero")

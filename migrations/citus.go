@@ -38,9 +38,8 @@ var createsTable = regexp.MustCompile(`\ncreate table ` + DefaultSchema + `\.(\w
 // tableNames returns the comma-separated names of the tables that the files create. Their schema may
 // also hold tables of the user.
 func tableNames() string {
-	all, _ := loadAll(DefaultSchema) // cannot fail: the files are embedded and tested
 	var names []string
-	for _, m := range all {
+	for _, m := range loadAll(DefaultSchema) {
 		for _, match := range createsTable.FindAllStringSubmatch(m.combined, -1) {
 			names = append(names, match[1])
 		}

@@ -46,9 +46,8 @@ func CheckFeature(ctx context.Context, db Queryer, schema string, f Feature) err
 
 // Features returns all features of this release, in the order in which they are installed.
 func Features() []Feature {
-	all, _ := parsed[featureFiles]() // cannot fail: the files are embedded and tested
 	var features []Feature
-	for _, m := range all {
+	for _, m := range parsed[featureFiles]() {
 		if !slices.Contains(features, m.feature) {
 			features = append(features, m.feature)
 		}
@@ -58,11 +57,7 @@ func Features() []Feature {
 
 // version returns the latest version of f in this release.
 func (f Feature) version() (int, error) {
-	all, err := parsed[featureFiles]()
-	if err != nil {
-		return 0, err
-	}
-	for _, m := range slices.Backward(all) {
+	for _, m := range slices.Backward(parsed[featureFiles]()) {
 		if m.feature == f {
 			return m.version, nil
 		}

@@ -14,7 +14,7 @@ import (
 func withoutFeatures(t *testing.T, pool *pgxpool.Pool) string {
 	t.Helper()
 	schema := newSchema(t, "bare_")
-	for _, m := range loaded(t, schema)[:Version] {
+	for _, m := range loadAll(schema)[:Version] {
 		run(t, pool, m.up)
 	}
 	return schema
@@ -24,7 +24,7 @@ func withoutFeatures(t *testing.T, pool *pgxpool.Pool) string {
 func TestEachFeatureFileRecordsItsNextVersion(t *testing.T) {
 	t.Parallel()
 	versions := map[Feature]int{}
-	for i, m := range loaded(t, DefaultSchema)[Version:] {
+	for i, m := range loadAll(DefaultSchema)[Version:] {
 		require.True(t, strings.HasPrefix(m.name, fmt.Sprintf("%03d_", i+1)), m.name)
 		require.NotEmpty(t, m.feature, m.name)
 		versions[m.feature]++

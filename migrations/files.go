@@ -2,8 +2,6 @@ package migrations
 
 import (
 	"embed"
-	"fmt"
-	"io/fs"
 	"path"
 	"regexp"
 	"slices"
@@ -48,74 +46,50 @@ type migration struct {
 }
 
 // loadAll returns the migrations of both sets in execution order.
-func loadAll(schema string) ([]migration, error) {
-	inbox, err := load(schema, inboxFiles)
-	if err != nil {
-		return nil, err
-	}
-	features, err := load(schema, featureFiles)
-	return append(inbox, features...), err
+func loadAll(schema string) []migration {
+	return append(load(schema, inboxFiles), load(schema, featureFiles)...)
 }
 
 // parsed holds the files of each set for DefaultSchema. They never change, and every startup check needs them.
-var parsed = map[migrationSet]func() ([]migration, error){
-	inboxFiles:   sync.OnceValues(inboxFiles.parseAll),
-	featureFiles: sync.OnceValues(featureFiles.parseAll),
+var parsed = map[migrationSet]func() []migration{
+	inboxFiles:   sync.OnceValue(inboxFiles.parseAll),
+	featureFiles: sync.OnceValue(featureFiles.parseAll),
 }
 
 // load returns the migrations of a set for one schema, in order of their numbers.
-func load(schema string, from migrationSet) ([]migration, error) {
-	shared, err := parsed[from]()
-	all := slices.Clone(shared)
+func load(schema string, from migrationSet) []migration {
+	all := slices.Clone(parsed[from]())
 	for i := range all {
 		m := &all[i]
 		for _, sql := range []*string{&m.combined, &m.up, &m.down, &m.guarded} {
 			*sql = inSchema(*sql, schema)
 		}
 	}
-	return all, err
+	return all
 }
 
-func (from migrationSet) parseAll() ([]migration, error) {
-	names, err := fs.Glob(embedded, string(from)+"/*.sql")
-	if err != nil {
-		return nil, fmt.Errorf("migrations: list the embedded files: %w", err)
-	}
+// parseAll cannot fail, because the files are embedded, and tests check their form.
+func (from migrationSet) parseAll() []migration {
+	entries, _ := embedded.ReadDir(string(from))
 	var all []migration
-	for _, name := range names {
-		text, err := fs.ReadFile(embedded, name)
-		if err != nil {
-			return nil, fmt.Errorf("migrations: read an embedded file: %w", err)
-		}
-		m, err := parse(path.Base(name), string(text))
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, m)
+	for i, entry := range entries {
+		text, _ := embedded.ReadFile(path.Join(string(from), entry.Name()))
+		all = append(all, parse(i+1, entry.Name(), string(text)))
 	}
-	return all, nil
+	return all
 }
 
-// parse splits one file, named like 001_processed_messages.sql.
-func parse(filename, text string) (migration, error) {
-	name := strings.TrimSuffix(filename, ".sql")
-	number, _, _ := strings.Cut(name, "_")
-	version, err := strconv.Atoi(number)
-	if err != nil {
-		return migration{}, fmt.Errorf("migrations: %s must begin with its version and an underscore: %w", filename, err)
-	}
-	up, down, found := strings.Cut(text, separator)
-	if !found {
-		return migration{}, fmt.Errorf("migrations: %s lacks the line %q", filename, separator)
-	}
-	m := migration{version: version, name: name, combined: text, up: stripAnnotations(up), down: stripAnnotations(down)}
+// parse splits the file with the given number, named like 001_processed_messages.sql.
+func parse(number int, filename, text string) migration {
+	up, down, _ := strings.Cut(text, separator)
+	m := migration{version: number, name: strings.TrimSuffix(filename, ".sql"), combined: text, up: stripAnnotations(up), down: stripAnnotations(down)}
 	m.guarded = indexes.Guard(m.up)
 	m.indexes = indexes.Parse(m.up)
 	if found := recordsFeature.FindStringSubmatch(up); found != nil {
 		m.feature = Feature(found[1])
-		m.version, err = strconv.Atoi(found[2])
+		m.version, _ = strconv.Atoi(found[2]) // it matched digits
 	}
-	return m, err
+	return m
 }
 
 // stripAnnotations removes the lines that are directives for goose.

@@ -1,6 +1,7 @@
 package migrations
 
 import (
+	"fmt"
 	"io/fs"
 	"strings"
 	"testing"
@@ -9,21 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func loaded(t *testing.T, schema string) []migration {
-	t.Helper()
-	all, err := loadAll(schema)
-	require.NoError(t, err)
-	return all
-}
-
 // tern requires consecutive versions, and Apply runs them in order.
 func TestVersionAgreesWithTheFiles(t *testing.T) {
 	t.Parallel()
-	all, err := load(DefaultSchema, inboxFiles)
-	require.NoError(t, err)
-	require.Len(t, all, Version)
-	for i, m := range all {
-		require.Equal(t, i+1, m.version)
+	require.Len(t, load(DefaultSchema, inboxFiles), Version)
+	for _, set := range []migrationSet{inboxFiles, featureFiles} {
+		for i, m := range load(DefaultSchema, set) {
+			require.Regexp(t, fmt.Sprintf(`^%03d_\w+$`, i+1), m.name)
+			require.Equal(t, 1, strings.Count(m.combined, separator), m.name)
+		}
 	}
 }
 
@@ -43,7 +38,7 @@ func TestTheDefaultSchemaGetsTheFilesAsTheyAre(t *testing.T) {
 	t.Parallel()
 	combined, err := FS("")
 	require.NoError(t, err)
-	for _, m := range loaded(t, DefaultSchema)[:Version] {
+	for _, m := range loadAll(DefaultSchema)[:Version] {
 		onDisk, err := fs.ReadFile(embedded, "sql/"+m.name+".sql")
 		require.NoError(t, err)
 		given, err := fs.ReadFile(combined, m.name+".sql")
@@ -55,7 +50,7 @@ func TestTheDefaultSchemaGetsTheFilesAsTheyAre(t *testing.T) {
 // This fails if a file spells the schema in an unsupported way, or mentions it in a comment.
 func TestEveryMentionOfTheSchemaIsReplaced(t *testing.T) {
 	t.Parallel()
-	for _, m := range loaded(t, "elsewhere") {
+	for _, m := range loadAll("elsewhere") {
 		require.NotContains(t, m.combined, DefaultSchema, m.name)
 		require.Contains(t, m.combined, `"elsewhere".`, m.name)
 		require.NotRegexp(t, `\w"elsewhere"|"elsewhere"([^.;]|\.[^a-z_])`, m.combined, m.name)
@@ -64,19 +59,11 @@ func TestEveryMentionOfTheSchemaIsReplaced(t *testing.T) {
 
 func TestSplitFilesHoldOneDirectionAndNoAnnotation(t *testing.T) {
 	t.Parallel()
-	for _, m := range loaded(t, DefaultSchema) {
+	for _, m := range loadAll(DefaultSchema) {
 		require.NotContains(t, m.up+m.down, "+goose", m.name)
 		require.NotContains(t, m.up, "drop table", m.name)
 		require.NotContains(t, m.down, "create table", m.name)
 	}
-}
-
-func TestFilesThatAreNotMigrations(t *testing.T) {
-	t.Parallel()
-	_, err := parse("notes.sql", separator)
-	require.ErrorContains(t, err, "must begin with its version")
-	_, err = parse("002_x.sql", "select 1;")
-	require.ErrorContains(t, err, "lacks the line")
 }
 
 func TestSchemaNames(t *testing.T) {

@@ -1,10 +1,8 @@
 package migrations
 
 import (
-	"archive/zip"
-	"bytes"
-	"fmt"
 	"io/fs"
+	"testing/fstest" // does not import package testing
 )
 
 // FS returns the inbox migrations for schema in the format of goose and tern: one file per version,
@@ -27,50 +25,23 @@ func FeatureFS(schema string) (fs.FS, error) { return buildFS(schema, featureFil
 // SplitFeatureFS is [FeatureFS] in the format of [SplitFS].
 func SplitFeatureFS(schema string) (fs.FS, error) { return buildFS(schema, featureFiles, split) }
 
-type file struct{ name, text string }
+func combined(m migration) map[string]string { return map[string]string{".sql": m.combined} }
 
-func combined(m migration) []file { return []file{{m.name + ".sql", m.combined}} }
-
-func split(m migration) []file {
-	return []file{{m.name + ".up.sql", m.up}, {m.name + ".down.sql", m.down}}
+func split(m migration) map[string]string {
+	return map[string]string{".up.sql": m.up, ".down.sql": m.down}
 }
 
-func buildFS(schema string, from migrationSet, files func(migration) []file) (fs.FS, error) {
+// buildFS takes a function that returns the files of a migration by the suffix of their names.
+func buildFS(schema string, from migrationSet, format func(migration) map[string]string) (fs.FS, error) {
 	schema, err := resolveSchema(schema)
 	if err != nil {
 		return nil, err
 	}
-	all, err := load(schema, from)
-	if err != nil {
-		return nil, err
-	}
-	var list []file
-	for _, m := range all {
-		list = append(list, files(m)...)
-	}
-	return inMemory(list)
-}
-
-// inMemory builds a zip archive because zip.Reader is the standard library's only in-memory fs.FS
-// outside the testing packages.
-func inMemory(files []file) (fs.FS, error) {
-	var archive bytes.Buffer
-	w := zip.NewWriter(&archive)
-	for _, f := range files {
-		entry, err := w.CreateHeader(&zip.FileHeader{Name: f.name, Method: zip.Store})
-		if err != nil {
-			return nil, fmt.Errorf("migrations: pack %s: %w", f.name, err)
-		}
-		if _, err := entry.Write([]byte(f.text)); err != nil {
-			return nil, fmt.Errorf("migrations: pack %s: %w", f.name, err)
+	files := fstest.MapFS{}
+	for _, m := range load(schema, from) {
+		for suffix, text := range format(m) {
+			files[m.name+suffix] = &fstest.MapFile{Data: []byte(text), Mode: 0o444}
 		}
 	}
-	if err := w.Close(); err != nil {
-		return nil, fmt.Errorf("migrations: pack the files: %w", err)
-	}
-	r, err := zip.NewReader(bytes.NewReader(archive.Bytes()), int64(archive.Len()))
-	if err != nil {
-		return nil, fmt.Errorf("migrations: unpack the files: %w", err)
-	}
-	return r, nil
+	return files, nil
 }

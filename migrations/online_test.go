@@ -45,7 +45,7 @@ func scannedTables(t *testing.T, pool *pgxpool.Pool, schema, sql string) (scanne
 func TestNoMigrationScansATableInItsTransaction(t *testing.T) {
 	t.Parallel()
 	pool, schema := connect(t), newSchema(t, "scans_")
-	for i, m := range loaded(t, schema) {
+	for i, m := range loadAll(schema) {
 		sql := m.guarded
 		if i >= Version && m.name > lastUnguarded {
 			sql = m.up // as a migration tool runs it
@@ -74,7 +74,7 @@ func TestNoMigrationScansATableInItsTransaction(t *testing.T) {
 // would be built again by the workers of the release before.
 func TestAddedIndexesCanBeBuiltConcurrently(t *testing.T) {
 	t.Parallel()
-	for _, m := range loaded(t, DefaultSchema) {
+	for _, m := range loadAll(DefaultSchema) {
 		require.NotRegexp(t, "drop index", m.up, m.name)
 		for _, index := range m.indexes {
 			require.NotEqual(t, "processed_messages", index.Table, m.name)
@@ -108,7 +108,7 @@ func newUpgrade(t *testing.T) upgrade {
 	t.Cleanup(func() { run(t, admin, "drop database "+name+" with (force)") })
 	u := upgrade{cfg: Config{Schema: `it's "large"`, Strict: true}, database: func(cfg *pgxpool.Config) { cfg.ConnConfig.Database = name }}
 	u.pool = connect(t, u.database, func(cfg *pgxpool.Config) { cfg.MaxConns = 4 })
-	for _, m := range loaded(t, u.cfg.Schema)[:Version+9] {
+	for _, m := range loadAll(u.cfg.Schema)[:Version+9] {
 		run(t, u.pool, m.up)
 	}
 	run(t, u.pool, "insert into "+u.steps()+" (scope, scope_id, step, state, call_key, revision) "+

@@ -59,7 +59,7 @@ func TestStartDoesNotWaitForAnIndex(t *testing.T) {
 func TestStartFailsWithoutTheInboxTables(t *testing.T) {
 	t.Parallel()
 	ctx, pool, schema := testContext(t), connect(t), newSchema(t, "required_")
-	run(t, pool, loaded(t, schema)[0].up)
+	run(t, pool, loadAll(schema)[0].up)
 	writer, err := pool.Begin(ctx)
 	require.NoError(t, err)
 	defer func() { _ = writer.Rollback(ctx) }()

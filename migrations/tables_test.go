@@ -11,7 +11,7 @@ import (
 func TestUpDownUp(t *testing.T) {
 	t.Parallel()
 	pool, schema := connect(t), newSchema(t, "updown_")
-	all := loaded(t, schema)
+	all := loadAll(schema)
 	up := func() string {
 		for i, m := range all {
 			run(t, pool, m.up)
