@@ -4,7 +4,12 @@
 -- +goose Up
 
 -- See citus_reschedule. The table exists only on Citus.
-alter table if exists ackafter.two_phase replica identity full;
+-- Citus sends the data nodes the whole text that contains an ALTER TABLE, so the statement needs a block of its own.
+-- +goose StatementBegin
+do $publication$ begin
+	alter table if exists ackafter.two_phase replica identity full;
+end $publication$;
+-- +goose StatementEnd
 
 insert into ackafter.features (name, version) values ('citus_publication', 1);
 

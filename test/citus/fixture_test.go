@@ -51,7 +51,16 @@ func inBothLayouts(t *testing.T, test func(*testing.T, fixture)) {
 	t.Run("distributed", func(t *testing.T) { test(t, newFixture(t, true)) })
 }
 
-func newFixture(t *testing.T, distributed bool) (f fixture) {
+func newFixture(t *testing.T, distributed bool) fixture {
+	return newFixtureWith(t, distributed, migrate)
+}
+
+func migrate(t *testing.T, f fixture) {
+	require.NoError(t, migrations.Apply(t.Context(), f.Pool, migrations.Config{Schema: f.Schema, Strict: true}))
+}
+
+// newFixtureWith creates the tables with install.
+func newFixtureWith(t *testing.T, distributed bool, install func(*testing.T, fixture)) (f fixture) {
 	url := os.Getenv("CITUS_URL")
 	if url == "" {
 		t.Skip("not run: CITUS_URL is not set")
@@ -59,8 +68,8 @@ func newFixture(t *testing.T, distributed bool) (f fixture) {
 	f.DB = &pgtest.DB{Pool: pgtest.Pool(t, url), Schema: "test_" + strings.ToLower(rand.Text()[:12])}
 	t.Cleanup(f.Close)
 	require.GreaterOrEqual(t, f.Int(t, "select count(*) from citus_get_active_worker_nodes()"), 2)
-	require.NoError(t, migrations.Apply(t.Context(), f.Pool, migrations.Config{Schema: f.Schema}))
-	t.Cleanup(func() { f.MustExec(t, "drop schema %s cascade") })
+	t.Cleanup(func() { f.MustExec(t, "drop schema if exists %s cascade") })
+	install(t, f)
 	f.MustExec(t, "create table %s.ledger (id text); select create_distributed_table('%s.ledger', 'id', colocate_with => 'none')")
 	if f.distributed = distributed; distributed {
 		f.MustExec(t, "select %s.distribute_inbox()")
