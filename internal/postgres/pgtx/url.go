@@ -41,9 +41,11 @@ var (
 	hostAfterAt = regexp.MustCompile(`@.*[:/]`)
 	// passwordSetting matches a password that follows the wrong separator.
 	passwordSetting = regexp.MustCompile(`(?i)(password|pwd)=`)
-	// ambiguousAt matches a URL whose password may end at an @ in the database or in a setting of the
-	// application. postgres://app:a@b/c@d has either the password a and the database c@d, or the password a@b/c.
-	ambiguousAt = regexp.MustCompile(`^\w+://([^/@]*@)?[^/?]*/[^?]*@|[?&][^&=]*\.[^&=]*=[^&]*@`)
+	// ambiguousAt matches a URL with an @ that may or may not end the credentials. postgres://app:a@b/c@d has
+	// either the password a and the database c@d, or the password a@b/c.
+	ambiguousAt = regexp.MustCompile(`^\w+://([^/@]*@)?[^/?]*/[^?]*@` + // in the database
+		`|[?&][^&=]*\.[^&=]*=[^&]*@` + // in a setting of the application
+		`|^\w+://[^/@]*[?&]password=[^/@]*@`) // in a password parameter that follows the host directly
 )
 
 // showsPassword reports whether a special character has ended the password early, or the whole string

@@ -50,6 +50,7 @@ func TestParseConfigNeverShowsThePassword(t *testing.T) {
 		`"postgres://app:%s@localhost/shop"`,
 		"host=localhost;user=app;password=%s",
 		"user=app;password=%s",
+		"postgres://localhost:5432?user=app&password=%s",
 		"dbname=shop,password=%s",
 		"postgres://localhost/shop&password=%s",
 	}
