@@ -27,12 +27,9 @@ type Index struct {
 	Definition  string // the text after the table's name
 }
 
-// The expressions apply to a file as it is embedded, with the default schema. An indented statement
+// createsIndex applies to a file as it is embedded, with the default schema. An indented statement
 // already has its guard.
-var (
-	createsIndex = regexp.MustCompile(`(?m)^(\t*)create index (?:if not exists )?(\w+) on ackafter\.(\w+)\s+([^;]+);`)
-	createsTable = regexp.MustCompile(`(?m)^create table ackafter\.(\w+)`)
-)
+var createsIndex = regexp.MustCompile(`(?m)^(\t*)create index (?:if not exists )?(\w+) on ackafter\.(\w+)\s+([^;]+);`)
 
 // Parse returns the indexes that the up part of a migration adds to tables that it does not create.
 func Parse(up string) []Index {
@@ -46,12 +43,7 @@ func Parse(up string) []Index {
 }
 
 func creates(up, table string) bool {
-	for _, match := range createsTable.FindAllStringSubmatch(up, -1) {
-		if match[1] == table {
-			return true
-		}
-	}
-	return false
+	return strings.Contains(up, "create table ackafter."+table+" (")
 }
 
 // Guard rewrites the up part of a migration so that it builds each index of [Parse] only if the table
