@@ -1,51 +1,33 @@
 package franz
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
 
-	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/internal/checkpoint"
 )
 
 // This file connects the source to package checkpoint, which implements consumer.Config.Rewind.
 
-// applyCheckpoints returns starts after comparing them with their checkpoints. It may wait for an
+// applyCheckpoints compares starts with their checkpoints, and updates them. It may wait for an
 // operator. The partitions are compared concurrently, so that one confirmation can cover them all.
-func (r *startResolver) applyCheckpoints(ctx context.Context, client *kgo.Client,
-	starts map[partitionID]start, commits map[string]map[int32]storedCommit) (map[partitionID]start, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var mu sync.Mutex
-	var failure error
-	compared := make(map[partitionID]start, len(starts))
-	var comparing sync.WaitGroup
+func (r *startResolver) applyCheckpoints(ctx context.Context, client *kgo.Client, starts map[partitionID]*start) error {
+	comparing, ctx := errgroup.WithContext(ctx)
 	for id, s := range starts {
-		comparing.Go(func() {
-			s, err := r.applyCheckpoint(ctx, client, id, s, commits[id.topic])
-			mu.Lock()
-			defer mu.Unlock()
-			compared[id] = s
-			failure = cmp.Or(failure, err)
-			if err != nil {
-				cancel()
-			}
-		})
+		comparing.Go(func() error { return r.applyCheckpoint(ctx, client, id, s) })
 	}
-	comparing.Wait()
-	if failure != nil {
-		closeCheckpoints(compared)
-		return nil, failure
+	err := comparing.Wait()
+	if err != nil {
+		closeCheckpoints(starts)
 	}
-	return compared, nil
+	return err
 }
 
-func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client, id partitionID, s start, commits map[int32]storedCommit) (start, error) {
+func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client, id partitionID, s *start) error {
 	a := checkpoint.Assignment{
 		Partition: checkpoint.Partition{Group: r.settings.group, Topic: id.topic, TopicID: s.TopicID, Number: int(id.number)},
 		Committed: -1,
@@ -59,8 +41,8 @@ func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client,
 			return listOffset(ctx, client, r.settings.isolation, id, timestampEnd)
 		},
 	}
-	if stored, ok := commits[id.number]; ok && sameTopic(stored.Metadata, s.Metadata) {
-		a.Committed = stored.offset
+	if stored := s.stored; stored != nil && stored.SameTopic(s.TopicID) {
+		a.Committed = stored.Offset
 		a.Mark = stored.Mark
 		a.Drained = stored.Drained
 	}
@@ -68,7 +50,7 @@ func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client,
 	s.checkpoints, err = r.keeper.Start(ctx, a)
 	switch {
 	case err != nil:
-		return s, err
+		return err
 	case a.Committed >= 0:
 		if at := s.checkpoints.Offset(); at != s.offset.EpochOffset().Offset {
 			s.offset = kgo.NewOffset().At(at).WithEpoch(-1)
@@ -80,7 +62,7 @@ func (r *startResolver) applyCheckpoint(ctx context.Context, client *kgo.Client,
 	default:
 		s.unplaced = true
 	}
-	return s, nil
+	return nil
 }
 
 func listOffset(ctx context.Context, client *kgo.Client, isolation int8, id partitionID, timestamp int64) (int64, error) {
@@ -93,33 +75,24 @@ func listOffset(ctx context.Context, client *kgo.Client, isolation int8, id part
 	return offset, nil
 }
 
-func closeCheckpoints(starts map[partitionID]start) {
+func closeCheckpoints(starts map[partitionID]*start) {
 	for _, s := range starts {
 		s.checkpoints.Close()
 	}
 }
 
-// saveCheckpoints stores the offsets in due as checkpoints, unless keeper is nil. It returns the
-// metadata to commit with each.
-func saveCheckpoints(ctx context.Context, keeper *checkpoint.Keeper, due map[*partition]pendingCommit) (map[partitionID]commitmeta.Metadata, error) {
-	var marks map[*checkpoint.Tracker]string
-	if keeper != nil {
-		offsets := make(map[*checkpoint.Tracker]int64, len(due))
-		for p, m := range due {
-			offsets[p.start.checkpoints] = m.offset.Offset
-		}
-		var err error
-		marks, err = keeper.Save(ctx, offsets)
-		if err != nil {
-			return nil, err
-		}
+// saveCheckpoints stores the offsets in due as checkpoints, and adds the marks to their metadata.
+func saveCheckpoints(ctx context.Context, keeper *checkpoint.Keeper, due map[partitionID]*pendingCommit) error {
+	if keeper == nil {
+		return nil
 	}
-	metadata := make(map[partitionID]commitmeta.Metadata, len(due))
-	for p := range due {
-		m := p.start.Metadata
-		m.Mark = marks[p.start.checkpoints]
-		m.Drained = due[p].drained
-		metadata[p.partitionID] = m
+	offsets := make(map[*checkpoint.Tracker]int64, len(due))
+	for _, c := range due {
+		offsets[c.start.checkpoints] = c.mark.Offset
 	}
-	return metadata, nil
+	marks, err := keeper.Save(ctx, offsets)
+	for _, c := range due {
+		c.metadata.Mark = marks[c.start.checkpoints]
+	}
+	return err
 }

@@ -9,30 +9,31 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
+	"github.com/ackafter/ackafter/brokers/internal/window"
 	"github.com/ackafter/ackafter/internal/checkpoint"
 )
 
 // pendingCommit is the position of a partition in a commit.
 type pendingCommit struct {
-	mark
-	drained bool
+	*partition
+	mark     window.Mark
+	metadata commitmeta.Metadata
 }
 
 // commitOffsets commits those of ps that have advanced or are drained.
 func commitOffsets(ctx context.Context, client *kgo.Client, keeper *checkpoint.Keeper, ps []*partition) error {
-	due := map[partitionID]*partition{}
+	due := map[partitionID]*pendingCommit{}
 	offsets := map[string]map[int32]kgo.EpochOffset{}
-	marks := map[*partition]pendingCommit{}
 	names := map[string]string{} // by topic ID, because newer responses have no names
 	for _, p := range ps {
-		drained := p.drained() // read first, so that it cannot apply to an earlier offset
-		if m, pending := p.window.pendingCommit(); pending || drained {
+		metadata := p.start.Metadata
+		metadata.Drained = p.drained() // read first, so that it cannot apply to an earlier offset
+		if m, pending := p.window.BeginCommit(); pending || metadata.Drained {
 			if offsets[p.topic] == nil {
 				offsets[p.topic] = map[int32]kgo.EpochOffset{}
 			}
-			due[p.partitionID] = p
-			marks[p] = pendingCommit{m, drained}
-			offsets[p.topic][p.number] = m.offset
+			due[p.partitionID] = &pendingCommit{p, m, metadata}
+			offsets[p.topic][p.number] = kgo.EpochOffset(m.Position)
 			names[p.start.TopicID] = p.topic
 		}
 	}
@@ -41,14 +42,14 @@ func commitOffsets(ctx context.Context, client *kgo.Client, keeper *checkpoint.K
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	metadata, err := saveCheckpoints(ctx, keeper, marks)
+	err := saveCheckpoints(ctx, keeper, due)
 	if err != nil {
 		return err
 	}
 	ctx = kgo.PreCommitFnContext(ctx, func(req *kmsg.OffsetCommitRequest) error {
 		for _, t := range req.Topics {
 			for i, p := range t.Partitions {
-				t.Partitions[i].Metadata = new(metadata[partitionID{t.Topic, p.Partition}].Encode())
+				t.Partitions[i].Metadata = new(due[partitionID{t.Topic, p.Partition}].metadata.Encode())
 			}
 		}
 		return nil
@@ -63,7 +64,7 @@ func commitOffsets(ctx context.Context, client *kgo.Client, keeper *checkpoint.K
 			for _, result := range t.Partitions {
 				err = cmp.Or(err, kerr.ErrorForCode(result.ErrorCode))
 				if p := due[partitionID{topic, result.Partition}]; p != nil && result.ErrorCode == 0 {
-					p.window.markCommitted(marks[p].mark)
+					p.window.Committed(p.mark)
 				}
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/ackafter/ackafter/brokers/internal/window"
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
@@ -32,26 +33,26 @@ func (id partitionID) String() string { return id.topic + "/" + strconv.Itoa(int
 // partition moves the records of one assigned partition from its buffer to its stream.
 type partition struct {
 	partitionID
-	start         start
-	readCommitted bool
-	stream        *push.Stream
-	buffer        *buffer
-	window        *window
-	endAtStart    atomic.Int64 // the first high watermark; later records are never redeliveries
-	stopped       atomic.Bool
-	stop          func() // waits for running handlers; may be called repeatedly
+	start      *start
+	settings   *settings
+	stream     *push.Stream
+	buffer     *buffer
+	window     *window.Window
+	endAtStart atomic.Int64 // the first high watermark; later records are never redeliveries
+	end        atomic.Int64 // the offset after the last readable record
+	stopped    atomic.Bool
+	stop       func() // waits for running handlers; may be called repeatedly
 }
 
-func startPartition(s *session, id partitionID, at start, stream *push.Stream) *partition {
+func startPartition(s *session, id partitionID, at *start, stream *push.Stream) *partition {
 	changed := make(chan struct{}, 1)
 	p := &partition{
-		partitionID: id, start: at, stream: stream, readCommitted: s.settings.isolation != 0,
+		partitionID: id, start: at, stream: stream, settings: s.settings,
 		buffer: &buffer{client: s.client, id: id, changed: changed, err: at.err},
-		window: &window{limit: s.settings.MaxUncommitted, changed: changed, commitSoon: s.commitSoon},
+		window: window.New(s.settings.MaxUncommitted, changed, s.commitSoon),
 	}
 	if at.commit {
-		p.window.settled.offset = at.offset.EpochOffset()
-		p.window.committed.offset.Offset = -1 // differs even from the offset 0
+		p.window.Restart(window.Position(at.offset.EpochOffset()), false)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var feeding sync.WaitGroup
@@ -82,7 +83,14 @@ func (p *partition) drained() bool {
 	if p.endAtStart.Load() == 0 { // franz-go reports the end only with records
 		return p.start.drainedBefore
 	}
-	return p.window.atEnd()
+	return p.window.Progress().Settled >= p.end.Load()
+}
+
+func (p *partition) lag() int64 {
+	if settled := p.window.Progress().Settled; settled >= 0 {
+		return max(0, p.end.Load()-settled)
+	}
+	return 0
 }
 
 func stopAll(ps []*partition) {
@@ -99,10 +107,10 @@ func (p *partition) add(fetched kgo.FetchPartition, assigned int) {
 		return
 	}
 	p.endAtStart.CompareAndSwap(0, fetched.HighWatermark)
-	if p.readCommitted {
-		p.window.setEnd(fetched.LastStableOffset)
+	if p.settings.isolation != 0 { // read_committed
+		p.end.Store(fetched.LastStableOffset)
 	} else {
-		p.window.setEnd(fetched.HighWatermark)
+		p.end.Store(fetched.HighWatermark)
 	}
 	p.buffer.add(fetched.Records, max(256<<10, min(4<<20, 64<<20/assigned)))
 }
@@ -110,8 +118,8 @@ func (p *partition) add(fetched kgo.FetchPartition, assigned int) {
 // feed runs until the stream stops, or until the buffer has failed and its records are settled.
 func (p *partition) feed(ctx context.Context, changed <-chan struct{}) error {
 	for {
-		room, idle := p.window.room()
-		records, err := p.buffer.take(min(room, maxSubmit))
+		idle := p.window.Progress().Idle
+		records, err := p.buffer.take(min(p.window.Room(), maxSubmit))
 		if err != nil && idle {
 			return err
 		}
@@ -133,22 +141,22 @@ func (p *partition) submit(ctx context.Context, records []*kgo.Record) error {
 	ms := make([]*consumer.Message, 0, len(records))
 	sequences := make([]int64, 0, len(records))
 	for _, r := range records {
-		sequence := p.window.add(r)
+		sequence := p.window.Add(r.Offset, r.LeaderEpoch)
 		if sequence == 0 && p.start.unplaced {
 			p.start.checkpoints.Restart(r.Offset)
 		}
 		if r.Attrs.IsControl() {
-			p.window.settle(sequence)
+			p.window.Settle(sequence)
 			continue
 		}
 		m := p.message(r)
-		m.Redelivered = sequence < int64(p.window.limit) && r.Offset < p.endAtStart.Load()
+		m.Redelivered = sequence < int64(p.settings.MaxUncommitted) && r.Offset < p.endAtStart.Load()
 		ms = append(ms, m)
 		sequences = append(sequences, sequence)
 	}
 	return p.stream.Submit(ctx, func(i int, err error) {
 		if err == nil {
-			p.window.settle(sequences[i])
+			p.window.Settle(sequences[i])
 		}
 	}, ms...)
 }

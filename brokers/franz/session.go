@@ -228,7 +228,7 @@ func (s *session) updateLag(ctx context.Context) {
 	ends := listOffsets(ctx, s.client, s.settings.isolation, timestampEnd, paused)
 	for _, p := range s.assigned() {
 		if end, ok := ends[p.partitionID]; ok {
-			p.window.setEnd(end)
+			p.end.Store(end)
 		}
 	}
 }
@@ -236,22 +236,19 @@ func (s *session) updateLag(ctx context.Context) {
 func (s *session) commitLoop(ctx context.Context, stop <-chan struct{}) {
 	ticker := time.NewTicker(s.settings.CommitInterval)
 	defer ticker.Stop()
-	for soon := s.commitSoon; ; {
+	for {
 		select {
 		case <-ticker.C:
-		case <-soon:
+		case <-s.commitSoon:
 		case <-stop:
 			return
 		}
-		soon = s.commitSoon
-		if !s.commit(ctx) {
-			soon = nil // retry at the next tick
-		}
+		s.commit(ctx)
 	}
 }
 
-// commit commits the offsets of all assigned partitions, and reports whether it succeeded.
-func (s *session) commit(ctx context.Context) bool {
+// commit commits the offsets of all assigned partitions. After a failure, the next tick retries.
+func (s *session) commit(ctx context.Context) {
 	s.committing.Lock()
 	defer s.committing.Unlock()
 	err := commitOffsets(ctx, s.client, s.starts.keeper, s.assigned())
@@ -261,5 +258,4 @@ func (s *session) commit(ctx context.Context) bool {
 	case err != nil && !errors.Is(err, kerr.RebalanceInProgress) && !errors.Is(err, kerr.IllegalGeneration):
 		s.health.record(fmt.Errorf("commit offsets: %w", err))
 	}
-	return err == nil
 }

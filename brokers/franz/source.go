@@ -116,7 +116,7 @@ func (s *Source) Health() error {
 func (s *Source) ReportLag(report func(topic string, partition int, lag int64)) {
 	if session := s.session.Load(); session != nil {
 		for _, p := range session.assigned() {
-			report(p.topic, int(p.number), p.window.lag())
+			report(p.topic, int(p.number), p.lag())
 		}
 	}
 }

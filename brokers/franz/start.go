@@ -18,6 +18,7 @@ import (
 // start is where an assigned partition begins.
 type start struct {
 	commitmeta.Metadata
+	stored *commitmeta.Commit // nil if the group has committed no offset
 	offset kgo.Offset
 	commit bool  // offset must be committed at once, to mark it or because it is the current end
 	err    error // the committed offset is unusable
@@ -25,12 +26,6 @@ type start struct {
 	checkpoints   *checkpoint.Tracker // nil without consumer.Config.Rewind
 	unplaced      bool                // checkpoints waits for the offset of the first record
 	drainedBefore bool                // offset was committed as drained
-}
-
-// storedCommit is an offset that the group has committed.
-type storedCommit struct {
-	commitmeta.Metadata
-	offset int64
 }
 
 // startResolver applies the rules of package kafka for recreated topics and added partitions. It is
@@ -42,7 +37,7 @@ type startResolver struct {
 }
 
 // resolve takes the offsets at which franz-go would start.
-func (r *startResolver) resolve(ctx context.Context, client *kgo.Client, proposed map[string]map[int32]kgo.Offset) (map[partitionID]start, error) {
+func (r *startResolver) resolve(ctx context.Context, client *kgo.Client, proposed map[string]map[int32]kgo.Offset) (map[partitionID]*start, error) {
 	unlimited := ctx // a rewind may wait for an operator
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -54,37 +49,42 @@ func (r *startResolver) resolve(ctx context.Context, client *kgo.Client, propose
 	if err != nil {
 		return nil, err
 	}
-	starts := map[partitionID]start{}
+	starts := map[partitionID]*start{}
 	for name, offsets := range proposed {
 		if err := kerr.ErrorForCode(topics[name].ErrorCode); err != nil {
 			return nil, fmt.Errorf("topic %q: %w", name, err)
 		}
-		metadata := currentMetadata(topics[name], commits[name])
+		metadata := commitmeta.ForTopic(topics[name].TopicID, len(topics[name].Partitions), commits[name])
 		r.firstIDs[name] = cmp.Or(r.firstIDs[name], metadata.TopicID)
 		for number, offset := range offsets {
 			id := partitionID{name, number}
-			starts[id] = r.choose(id, start{Metadata: metadata, offset: offset}, commits[name])
+			starts[id] = &start{Metadata: metadata, offset: offset}
+			if stored, ok := commits[name][number]; ok {
+				starts[id].stored = &stored
+			}
+			r.choose(id, starts[id])
 		}
 	}
 	r.resolveEnds(ctx, client, starts)
 	if r.keeper == nil {
 		return starts, nil
 	}
-	return r.applyCheckpoints(unlimited, client, starts, commits)
+	return starts, r.applyCheckpoints(unlimited, client, starts)
 }
 
-func (r *startResolver) choose(id partitionID, s start, commits map[int32]storedCommit) start {
+// choose replaces the offset that franz-go proposes, if the rules require another.
+func (r *startResolver) choose(id partitionID, s *start) {
 	first := kgo.NewOffset().AtStart()
 	last := kgo.NewOffset().AtEnd()
-	stored, committed := commits[id.number]
-	switch {
-	case committed && stored.TopicID == "":
-		s.offset = s.offset.WithEpoch(-1) // other clients may commit zero for an unknown epoch
-	case committed && sameTopic(stored.Metadata, s.Metadata):
+	switch committed := s.stored != nil; {
+	case committed && s.stored.SameTopic(s.TopicID):
+		if s.stored.Epoch < 0 {
+			s.offset = s.offset.WithEpoch(-1)
+		}
 	case r.firstIDs[id.topic] != s.TopicID: // recreated while this source was running
 		s.offset = first
 	case committed:
-		cause := fmt.Errorf("the offset was committed for the topic ID %s, but the topic has the ID %s", stored.TopicID, s.TopicID)
+		cause := fmt.Errorf("the offset was committed for the topic ID %s, but the topic has the ID %s", s.stored.TopicID, s.TopicID)
 		s.offset = first
 		if r.settings.reset == last {
 			s.offset = last
@@ -97,23 +97,22 @@ func (r *startResolver) choose(id partitionID, s start, commits map[int32]stored
 	case s.offset == last && int(id.number) >= s.Partitions: // added after the group began
 		s.offset = first
 	}
-	return s
 }
 
 // loadCommits returns the group's committed offsets, by topic and partition.
-func (r *startResolver) loadCommits(ctx context.Context, client *kgo.Client) (map[string]map[int32]storedCommit, error) {
+func (r *startResolver) loadCommits(ctx context.Context, client *kgo.Client) (map[string]map[int32]commitmeta.Commit, error) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = r.settings.group
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil {
 		return nil, err
 	}
-	commits := map[string]map[int32]storedCommit{}
+	commits := map[string]map[int32]commitmeta.Commit{}
 	for _, t := range resp.Topics {
-		commits[t.Topic] = map[int32]storedCommit{}
+		commits[t.Topic] = map[int32]commitmeta.Commit{}
 		for _, p := range t.Partitions {
 			if p.Offset >= 0 {
-				commits[t.Topic][p.Partition] = storedCommit{commitmeta.Parse(*cmp.Or(p.Metadata, new(""))), p.Offset}
+				commits[t.Topic][p.Partition] = commitmeta.ParseCommit(p.Offset, p.LeaderEpoch, *cmp.Or(p.Metadata, new("")))
 			}
 		}
 	}
@@ -122,19 +121,17 @@ func (r *startResolver) loadCommits(ctx context.Context, client *kgo.Client) (ma
 
 // resolveEnds replaces "the end" with an offset that can be committed. It leaves an offline
 // partition to franz-go, so that the others can start.
-func (r *startResolver) resolveEnds(ctx context.Context, client *kgo.Client, starts map[partitionID]start) {
+func (r *startResolver) resolveEnds(ctx context.Context, client *kgo.Client, starts map[partitionID]*start) {
 	var ids []partitionID
 	for id, s := range starts {
 		if s.offset == kgo.NewOffset().AtEnd() {
 			ids = append(ids, id)
 		}
 	}
-	ends := listOffsets(ctx, client, r.settings.isolation, timestampEnd, ids)
-	for id, s := range starts {
-		if end, ok := ends[id]; ok {
+	for id, end := range listOffsets(ctx, client, r.settings.isolation, timestampEnd, ids) {
+		if s := starts[id]; s != nil {
 			s.offset = kgo.NewOffset().At(end)
 			s.commit = true
-			starts[id] = s
 		}
 	}
 }
@@ -175,27 +172,4 @@ func listOffsets(ctx context.Context, client *kgo.Client, isolation int8, timest
 		}
 	}
 	return offsets
-}
-
-// currentMetadata returns the metadata to commit for a topic. It keeps the lowest stored count.
-func currentMetadata(t kmsg.MetadataResponseTopic, commits map[int32]storedCommit) commitmeta.Metadata {
-	m := commitmeta.Metadata{TopicID: commitmeta.FormatTopicID(t.TopicID)}
-	begun := false
-	for _, stored := range commits {
-		if !sameTopic(stored.Metadata, m) {
-			continue
-		}
-		begun = true
-		if stored.Partitions > 0 {
-			m.Partitions = min(stored.Partitions, cmp.Or(m.Partitions, stored.Partitions))
-		}
-	}
-	if !begun {
-		m.Partitions = len(t.Partitions)
-	}
-	return m
-}
-
-func sameTopic(a, b commitmeta.Metadata) bool {
-	return a.TopicID == "" || b.TopicID == "" || a.TopicID == b.TopicID
 }

@@ -57,8 +57,6 @@ func (c *client) checkVersion(ctx context.Context, warn func(string)) error {
 		keepsOffsets = 5 // the version of OffsetCommit in Kafka 2.1
 		problem      = "the brokers are older than Kafka 2.1, and expire the offset of an idle partition after offsets.retention.minutes"
 	)
-	ctx, cancel := context.WithTimeout(ctx, c.config.RequestTimeout)
-	defer cancel()
 	version, err := c.wire.MaxVersion(ctx, kmsg.OffsetCommit)
 	if err != nil || version >= keepsOffsets {
 		return explain(c.config, err)

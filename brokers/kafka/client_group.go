@@ -4,22 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/segmentio/kafka-go"
 	"github.com/segmentio/kafka-go/protocol"
 	"github.com/segmentio/kafka-go/protocol/describegroups"
-	"github.com/segmentio/kafka-go/protocol/offsetfetch"
 
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 )
 
-// sendToCoordinator sends a request to the group coordinator. See wire.Client.Send for resent.
-func (c *client) sendToCoordinator(ctx context.Context, request protocol.Message) (resp protocol.Message, resent bool, err error) {
+// sendToCoordinator sends a request to the group coordinator. See wire.Client.Send for held and resent.
+func (c *client) sendToCoordinator(ctx context.Context, request protocol.Message, held time.Duration) (resp protocol.Message, resent bool, err error) {
 	coordinator, err := c.findCoordinator(ctx)
 	if err != nil {
 		return nil, false, err
 	}
-	resp, resent, err = c.wire.Send(ctx, coordinator, request)
+	resp, resent, err = c.wire.Send(ctx, coordinator, request, held)
 	if err != nil && !errors.Is(err, context.Canceled) {
 		c.forgetCoordinator()
 	}
@@ -31,8 +31,6 @@ func (c *client) findCoordinator(ctx context.Context) (int32, error) {
 	if id := c.coordinator.Load(); id >= 0 {
 		return id, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.config.RequestTimeout)
-	defer cancel()
 	id, err := c.wire.FindCoordinator(ctx, c.config.Group)
 	if err != nil {
 		return -1, fmt.Errorf("group %q: %w", c.config.Group, err)
@@ -51,43 +49,6 @@ func (c *client) checkCoordinator(err error) error {
 	return err
 }
 
-// fetchCommitted returns the committed offsets of partitions. Unlike kafka-go's OffsetFetch, it
-// includes their leader epochs.
-func (c *client) fetchCommitted(ctx context.Context, partitions map[string][]int32) (map[string]map[int]storedOffset, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.config.RequestTimeout)
-	defer cancel()
-	request := &offsetfetch.Request{GroupID: c.config.Group}
-	for topic, ps := range partitions {
-		request.Topics = append(request.Topics, offsetfetch.RequestTopic{Name: topic, PartitionIndexes: ps})
-	}
-	resp, _, err := c.sendToCoordinator(ctx, request)
-	if err != nil {
-		return nil, fmt.Errorf("load the committed offsets: %w", err)
-	}
-	r := resp.(*offsetfetch.Response)
-	if r.ErrorCode != 0 {
-		return nil, fmt.Errorf("load the committed offsets: %w", c.checkCoordinator(kafka.Error(r.ErrorCode)))
-	}
-	all := map[string]map[int]storedOffset{}
-	for _, t := range r.Topics {
-		all[t.Name] = map[int]storedOffset{}
-		for _, p := range t.Partitions {
-			if p.ErrorCode != 0 {
-				return nil, fmt.Errorf("load the committed offset of %s/%d: %w", t.Name, p.PartitionIndex, kafka.Error(p.ErrorCode))
-			}
-			all[t.Name][int(p.PartitionIndex)] = storedOffset{at: p.CommittedOffset, epoch: p.ComittedLeaderEpoch, metadata: p.Metadata}
-		}
-	}
-	return all, nil
-}
-
-// storedOffset is a committed offset as the coordinator returns it.
-type storedOffset struct {
-	at       int64 // negative if nothing is committed
-	epoch    int32
-	metadata string
-}
-
 // foreignMember is a group member that uses another client library.
 type foreignMember wire.Member
 
@@ -99,9 +60,7 @@ func (f *foreignMember) err(group string) error {
 // findForeignMember returns one foreign member, or nil if there is none or Config.MixedGroup allows
 // them. Members are not visible during a rebalance.
 func (c *client) findForeignMember(ctx context.Context) (*foreignMember, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.config.RequestTimeout)
-	defer cancel()
-	resp, _, err := c.sendToCoordinator(ctx, &describegroups.Request{Groups: []string{c.config.Group}})
+	resp, _, err := c.sendToCoordinator(ctx, &describegroups.Request{Groups: []string{c.config.Group}}, 0)
 	if err != nil || c.config.MixedGroup {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ type committer struct {
 
 	// turn is full during a commit. Waiting for a mutex would stop the clock in tests with simulated time.
 	turn         chan struct{}
-	unknownUntil time.Time // until then, an unanswered commit may still be applied
+	unknownUntil time.Time // until then, an unanswered commit may still be applied; zero once it cannot
 }
 
 // run commits every interval, and earlier on request or after a failure. When stop is closed, it
@@ -89,24 +89,20 @@ func (c *committer) flush(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	due := map[*stream]offset{}
+	due := map[*stream]*offset{}
 	for _, s := range c.streams {
-		if o, is := s.pendingCommit(); is {
+		if o := s.pendingCommit(!c.unknownUntil.IsZero()); o != nil {
 			due[s] = o
 		}
 	}
 	if len(due) == 0 {
 		return nil
 	}
-	err := c.commit(maps.Clone(due))
-	for s, o := range due {
-		s.recordCommitAttempt(o)
-	}
-	return err
+	return c.commit(due)
 }
 
 // commit commits those offsets in due whose topics still exist.
-func (c *committer) commit(due map[*stream]offset) error {
+func (c *committer) commit(due map[*stream]*offset) error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.client.config.RequestTimeout)
 	defer cancel()
 	gone, err := c.dropStaleTopics(ctx, due)
@@ -132,74 +128,63 @@ func (c *committer) betweenCommits(f func()) {
 
 // dropStaleTopics removes deleted and recreated topics from due, so that a new topic never gets
 // the offsets of its predecessor. gone reports a deleted topic.
-func (c *committer) dropStaleTopics(ctx context.Context, due map[*stream]offset) (gone, err error) {
+func (c *committer) dropStaleTopics(ctx context.Context, due map[*stream]*offset) (gone, err error) {
 	names := map[string]bool{}
 	for s, o := range due {
-		if !o.id.IsZero() {
+		if o.metadata.TopicID != "" {
 			names[s.topic] = true
 		}
 	}
 	if len(names) == 0 {
 		return nil, nil
 	}
-	ids, err := c.client.topicIDs(ctx, slices.Sorted(maps.Keys(names)))
+	topics, err := c.client.existingTopics(ctx, slices.Sorted(maps.Keys(names))...)
 	if err != nil {
 		return nil, err
 	}
-	for s, o := range due {
-		id, exists := ids[s.topic]
-		switch {
-		case !names[s.topic], exists && id == o.id:
+	for s := range due {
+		switch err := s.compareTopic(topics); {
+		case err == nil, !names[s.topic]:
 			continue
-		case exists:
+		case errors.Is(err, errRecreated):
 			s.stopCommits()
 			c.onRecreated()
 		default:
-			gone = fmt.Errorf("%s: %w", s.name, kafka.UnknownTopicOrPartition)
+			gone = err
 		}
 		delete(due, s)
 	}
 	return gone, nil
 }
 
-func (c *committer) send(ctx context.Context, due map[*stream]offset) error {
+func (c *committer) send(ctx context.Context, due map[*stream]*offset) error {
 	if len(due) == 0 {
 		return nil
 	}
 	request := commitRequest(c.gen, due)
-	resp, resent, err := c.client.sendToCoordinator(ctx, &request)
-	c.markCommitUnknown(err != nil || resent, due)
+	resp, resent, err := c.client.sendToCoordinator(ctx, &request, 0)
+	if err != nil || resent {
+		c.unknownUntil = time.Now().Add(c.client.config.RequestTimeout)
+	} else if time.Now().After(c.unknownUntil) {
+		c.unknownUntil = time.Time{}
+	}
 	if err != nil {
 		return err
 	}
 	done, err := accepted(resp.(*offsetcommit.Response), due)
 	for _, s := range done {
-		s.markCommitted(due[s])
+		s.window.Committed(due[s].Mark)
 	}
 	return c.client.checkCoordinator(err)
 }
 
-// markCommitUnknown flags the streams of an unanswered commit. The first answered commit that
-// comes more than a RequestTimeout later clears the flag.
-func (c *committer) markCommitUnknown(unanswered bool, due map[*stream]offset) {
-	if unanswered {
-		c.unknownUntil = time.Now().Add(c.client.config.RequestTimeout)
-	}
-	over := !unanswered && time.Now().After(c.unknownUntil)
-	for s := range due {
-		if unanswered || over {
-			s.setCommitUnknown(unanswered)
-		}
-	}
-}
-
 // commitRequest builds the request that commits due under a generation. kafka-go's CommitOffsets
 // supports neither metadata nor per-partition errors.
-func commitRequest(gen *assignment, due map[*stream]offset) offsetcommit.Request {
+func commitRequest(gen *assignment, due map[*stream]*offset) offsetcommit.Request {
 	topics := map[string][]offsetcommit.RequestPartition{}
 	for s, o := range due {
 		topics[s.topic] = append(topics[s.topic], offsetcommit.RequestPartition{
-			PartitionIndex: int32(s.partition), CommittedOffset: o.at, CommittedLeaderEpoch: o.epoch, CommittedMetadata: o.metadata.Encode(),
+			PartitionIndex: int32(s.partition), CommittedOffset: o.Offset, CommittedLeaderEpoch: o.Epoch, CommittedMetadata: o.metadata.Encode(),
 		})
 	}
 	request := offsetcommit.Request{
@@ -214,7 +199,7 @@ func commitRequest(gen *assignment, due map[*stream]offset) offsetcommit.Request
 
 // accepted returns the streams whose offsets were committed. If any failed, it also returns one of
 // the errors, preferring one that is not caused by fencing.
-func accepted(resp *offsetcommit.Response, due map[*stream]offset) (done []*stream, err error) {
+func accepted(resp *offsetcommit.Response, due map[*stream]*offset) (done []*stream, err error) {
 	codes := map[string]kafka.Error{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {

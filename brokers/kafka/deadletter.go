@@ -39,10 +39,8 @@ type DeadLetterConfig struct {
 // It connects on demand, also after the runner has closed it at the end of Run. It is safe for
 // concurrent use, and several runners may share it.
 type DeadLetter struct {
-	topic    string
-	config   Config // connection settings
-	client   lazyClient
-	producer producer
+	topic     string
+	publisher Publisher // provides the connections and the producer
 }
 
 // NewDeadLetter returns a DeadLetter, or an error that lists every invalid field of c. It does
@@ -54,12 +52,11 @@ func NewDeadLetter(c DeadLetterConfig) (*DeadLetter, error) {
 		Brokers: c.Brokers, Group: "none", Topics: []string{c.Topic}, ClientID: c.ClientID, TLS: c.TLS, SASL: c.SASL, Dial: c.Dial,
 		DialTimeout: c.DialTimeout, RequestTimeout: c.RequestTimeout, CloseTimeout: c.CloseTimeout,
 	}
-	d := &DeadLetter{topic: c.Topic, config: config.withDefaults()}
 	if err := config.validate(); err != nil {
 		text := strings.NewReplacer("Config.Topics[0]", "DeadLetterConfig.Topic", "Config.", "DeadLetterConfig.").Replace(err.Error())
 		return nil, errors.New(text)
 	}
-	return d, nil
+	return &DeadLetter{topic: c.Topic, publisher: Publisher{client: connect(config.withDefaults())}}, nil
 }
 
 // Validate returns an error unless d was created by [NewDeadLetter].
@@ -75,8 +72,8 @@ func (d *DeadLetter) Check(ctx context.Context, _ consumer.Plan) error {
 	if err := d.Validate(); err != nil {
 		return err
 	}
-	c := connect(d.config)
-	defer c.close()
+	c := connect(d.publisher.client.config)
+	defer c.wire.Close()
 	_, err := c.leaders(ctx, d.topic)
 	return d.withRemedy(err)
 }
@@ -94,26 +91,24 @@ func (d *DeadLetter) Publish(ctx context.Context, f consumer.Failure) error {
 	if f.Message.Topic == d.topic {
 		return fmt.Errorf("kafka: DeadLetterConfig.Topic is %q, the topic that the message came from, so the dead letter would be consumed again: choose another topic", d.topic)
 	}
-	c := d.client.acquire(d.config)
-	defer d.client.release()
-	leaders, err := c.leaders(ctx, d.topic)
+	p := &d.publisher
+	p.inUse.RLock()
+	defer p.inUse.RUnlock()
+	leaders, err := p.client.leaders(ctx, d.topic)
 	if err != nil {
 		return d.withRemedy(err)
 	}
 	m := f.Message
 	to := produceTarget{d.topic, randomPartition(leaders)}
 	if m.Key != nil {
-		to.partition = kafka.Murmur2Balancer{}.Balance(kafka.Message{Key: m.Key}, partitionIDs(len(leaders))...)
+		to.partition = p.partitioner.choose(d.topic, m.Key, partitionIDs(len(leaders)))
 	}
 	record := wire.Record{Time: time.Now(), Key: m.Key, Value: m.Body, Headers: deadLetterHeaders(f)}
-	return d.withRemedy(d.producer.send(ctx, c, to, []wire.Record{record}))
+	return d.withRemedy(p.producer.send(ctx, p.client, to, []wire.Record{record}))
 }
 
 // Close waits for running Publish calls and closes the connections. A later Publish reconnects.
-func (d *DeadLetter) Close() error {
-	d.client.close()
-	return nil
-}
+func (d *DeadLetter) Close() error { return d.publisher.Close() }
 
 // deadLetterHeaders returns the message's headers, overridden by those that describe the failure.
 func deadLetterHeaders(f consumer.Failure) []wire.Header {
@@ -133,9 +128,7 @@ func deadLetterHeaders(f consumer.Failure) []wire.Header {
 // withRemedy adds the cause and remedy to an error from writing a dead letter.
 func (d *DeadLetter) withRemedy(err error) error {
 	var code kafka.Error
-	if !errors.As(err, &code) {
-		return explain(d.config, err)
-	}
+	_ = errors.As(err, &code)
 	switch code {
 	case kafka.UnknownTopicOrPartition:
 		return fmt.Errorf("kafka: the dead-letter topic %q does not exist: create it, or correct DeadLetterConfig.Topic; "+
@@ -146,5 +139,5 @@ func (d *DeadLetter) withRemedy(err error) error {
 		return fmt.Errorf("kafka: the topic %q of the dead letters does not take this message (max.message.bytes? is it compacted, and the message without a key?): %w: %w",
 			d.topic, consumer.ErrRefused, err)
 	}
-	return explain(d.config, err)
+	return explain(d.publisher.client.config, err)
 }

@@ -13,7 +13,7 @@
 //
 // # Offsets
 //
-// Messages may be settled in any order. Each stream commits only its watermark: the offset of the
+// Messages may be settled in any order. Each stream commits only the offset of the
 // first delivered message that is not settled. After a crash, messages from there on are
 // redelivered, and the inbox skips those that were already processed.
 //

@@ -4,11 +4,7 @@ import (
 	"hash/crc32"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 )
-
-var testID = wire.TopicID{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}
 
 type testBatch struct {
 	base       int64
@@ -27,7 +23,7 @@ func data(base int64, values ...string) testBatch {
 
 func (b testBatch) encode() []byte {
 	n := int32(len(b.records))
-	batch := kmsg.RecordBatch{FirstOffset: b.base, Magic: 2, Attributes: b.attributes, LastOffsetDelta: n - 1, NumRecords: n}
+	batch := kmsg.RecordBatch{FirstOffset: b.base, Magic: 2, Attributes: b.attributes, LastOffsetDelta: max(n-1, b.records[n-1].OffsetDelta), NumRecords: n}
 	for _, r := range b.records {
 		r.Length = int32(len(r.AppendTo(nil)) - 1)
 		batch.Records = r.AppendTo(batch.Records)

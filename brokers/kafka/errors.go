@@ -53,12 +53,6 @@ var (
 	errPositionLost  = errors.New("kafka: the log no longer contains the next offset")
 )
 
-// fatalError marks an error that ends a partition's fetch loop instead of being retried.
-type fatalError struct{ err error }
-
-func (e *fatalError) Error() string { return e.err.Error() }
-func (e *fatalError) Unwrap() error { return e.err }
-
 // outage returns a transient error.
 func outage(err error, format string, args ...any) error {
 	return brokers.Outage(err, "kafka: "+format, args...)

@@ -21,6 +21,7 @@ type generation struct {
 	partitions []*partitionReader
 	commits    *committer
 	fetcher    *fetcher
+	starts     *startOffsets
 	once       sync.Once
 	err        error       // the first fatal error, which Run returns
 	rejoin     atomic.Bool // this member ended the generation in order to rejoin
@@ -29,13 +30,13 @@ type generation struct {
 func newGeneration(m *membership, gen *assignment) *generation {
 	g := &generation{
 		membership: m, assignment: gen,
+		starts:  &startOffsets{client: m.client, partitions: gen.partitions, topics: map[string]*topicStart{}},
 		fetcher: newFetcher(m.client.fetch, m.client.config.FetchWait),
 		commits: &committer{
 			client: m.client, gen: gen, keeper: m.keeper, onResult: m.tracker.recordCommit,
 			commitSoon: make(chan struct{}, 1), turn: make(chan struct{}, 1),
 		},
 	}
-	starts := &startOffsets{client: m.client, history: m.history, partitions: map[string][]int{}, offsets: map[string]map[int]offset{}}
 	assigned := 0
 	for _, ids := range gen.partitions {
 		assigned += len(ids)
@@ -43,14 +44,9 @@ func newGeneration(m *membership, gen *assignment) *generation {
 	fetchBytes := m.client.config.fetchBytes(assigned)
 	for topic, ids := range gen.partitions {
 		for _, id := range ids {
-			starts.partitions[topic] = append(starts.partitions[topic], id)
-			s := newStream(m.client.config, topic, id, fetchBytes)
-			s.commitSoon = g.commits.commitSoon
+			s := newStream(m.client.config, topic, id, fetchBytes, g.commits.commitSoon)
 			g.commits.streams = append(g.commits.streams, s)
-			g.partitions = append(g.partitions, &partitionReader{
-				stream: s, client: m.client, commits: g.commits, tracker: m.tracker,
-				fetcher: g.fetcher, starts: starts, keeper: m.keeper, replica: -1, corruptOffset: -1,
-			})
+			g.partitions = append(g.partitions, &partitionReader{stream: s, generation: g, replica: -1, corruptOffset: -1})
 		}
 	}
 	return g
@@ -76,7 +72,7 @@ func (g *generation) run(ctx context.Context) {
 	working.Go(func() { g.watchLag(ctx) })
 	for _, p := range g.partitions {
 		working.Go(func() {
-			err := p.run(ctx, g.serve)
+			err := p.consume(ctx)
 			switch {
 			case err == nil:
 				return
@@ -130,11 +126,7 @@ func (g *generation) watchLag(ctx context.Context) {
 		var requests sync.WaitGroup
 		for _, p := range g.partitions {
 			if p.buffer.full() {
-				requests.Go(func() {
-					if highWatermark, readable, err := g.client.endOffsets(ctx, p.topic, p.partition); err == nil {
-						p.extendLogEnd(highWatermark, readable)
-					}
-				})
+				requests.Go(func() { p.loadLogEnd(ctx) })
 			}
 		}
 		requests.Wait()
@@ -158,7 +150,7 @@ func (g *generation) topicsChanged(ctx context.Context) (changed bool) {
 	own := g.client.config.Topics
 	names := slices.AppendSeq(slices.Clone(own), maps.Keys(g.assignment.partitionCounts))
 	slices.Sort(names)
-	topics, err := g.client.describeTopics(ctx, slices.Compact(names))
+	topics, err := g.client.wire.Topics(ctx, slices.Compact(names))
 	if err != nil {
 		return false // the fetch loops report the failure
 	}
@@ -169,7 +161,7 @@ func (g *generation) topicsChanged(ctx context.Context) (changed bool) {
 		switch {
 		case slices.Contains(own, t.Name):
 			g.tracker.recordTopic(t)
-			changed = g.history.observe(t) || changed
+			changed = changed || (t.Err == nil && t.Partitions > 0 && !slices.Contains(g.assignment.topics, t))
 		case t.Err != nil && isConfigError(t.Err): // its subscribers get no partitions and cannot see why
 			g.tracker.recordFailure("topic "+t.Name, fmt.Errorf("this member leads the group, and needs the Describe permission on the topics of all members: %w", t.Err))
 		}

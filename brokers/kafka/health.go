@@ -18,9 +18,8 @@ import (
 // healthTracker holds the state behind Source.Health and logs each change once. It is safe for
 // concurrent use.
 type healthTracker struct {
-	log     *slog.Logger
-	group   string
-	session time.Duration // Config.SessionTimeout
+	log   *slog.Logger
+	group string
 
 	mu       sync.Mutex
 	cause    error     // why the source is not a member; nil while it is
@@ -60,7 +59,6 @@ func activity(name string) string {
 func newHealthTracker(c Config) *healthTracker {
 	return &healthTracker{
 		group:    c.Group,
-		session:  c.SessionTimeout,
 		cause:    errNotRunning,
 		stalled:  map[string]bool{},
 		failures: map[string]failure{},
@@ -82,10 +80,6 @@ func (h *healthTracker) setUnassigned(cause error) {
 	if cause == errNotRunning {
 		h.foreign = nil
 	}
-}
-
-func (h *healthTracker) logSlowJoin() {
-	h.log.Info("still joining the group, which waits for a member that is busy or was killed", "session_timeout", h.session.String())
 }
 
 // setForeignMember records a member that uses another client library, or nil for none.
@@ -221,20 +215,6 @@ func (h *healthTracker) recordCommit(err error) {
 	default:
 		h.recordFailure(commitsKey, err)
 	}
-}
-
-func (h *healthTracker) logOffsetReset(name string, from, to, first, last int64, why string) {
-	h.log.Warn("the committed offset is out of range; resetting it (Config.OutOfRange)",
-		"partition", name, "committed", from, "now", to, "log_start", first, "log_end", last, "reason", why)
-}
-
-func (h *healthTracker) logReplicaFailure(name string, err error) {
-	h.log.Warn("the replica of Config.Rack cannot be read; falling back to the leader", "partition", name, "error", err)
-}
-
-func (h *healthTracker) logRecreated(name string, committed, to int64) {
-	h.log.Warn("the topic was deleted and recreated; beginning at its first message",
-		"partition", name, "committed_before", committed, "now", to)
 }
 
 // health implements Source.Health.

@@ -11,6 +11,7 @@ import (
 	"github.com/segmentio/kafka-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/brokers/internal/window"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/consumer"
 )
@@ -20,7 +21,7 @@ func testPartition(t *testing.T, c Config) (*partitionReader, *healthTracker) {
 	c.Logger = slog.New(slog.DiscardHandler)
 	c = c.withDefaults()
 	log := newHealthTracker(c)
-	p := &partitionReader{stream: newStream(c, "t", 0, 1<<20), client: &client{config: c}, tracker: log, replica: -1, epoch: -1}
+	p := &partitionReader{stream: newStream(c, "t", 0, 1<<20, nil), generation: &generation{membership: &membership{client: &client{config: c}, tracker: log}}, replica: -1, epoch: -1}
 	ended := make(chan struct{})
 	p.ended, p.fail = ended, func(err error) {
 		t.Logf("fails: %v", err)
@@ -76,7 +77,7 @@ func TestStallExcludesIdleTime(t *testing.T) {
 		if h := p.health(); h.Position != -1 || h.Settled != -1 || h.Committed != -1 || h.HighWatermark != -1 || h.Lag != 0 || !h.Advanced.IsZero() {
 			t.Errorf("before it has begun: %+v", h)
 		}
-		p.begin(offset{at: 0, epoch: -1}, 0)
+		p.begin(window.Position{Epoch: -1}, true)
 		p.updateLogEnd(0, 0)
 		time.Sleep(10 * limit)
 		wants("idle", true)

@@ -34,11 +34,12 @@ type assignment struct {
 	generation      int32
 	partitions      map[string][]int
 	partitionCounts map[string]int // the counts that the leader assigned from; nil on other members
+	topics          []wire.Topic   // this member's topics, as they were before it joined
 }
 
 // join waits for the next generation of the group.
-func (m *member) join(ctx context.Context, subscription []byte) (*assignment, error) {
-	var err error
+func (m *member) join(ctx context.Context, topics []wire.Topic) (a *assignment, err error) {
+	subscription := wire.EncodeSubscription(m.config.Topics, partitionCounts(topics))
 	m.lastCoordinator, err = m.findCoordinator(ctx)
 	if err != nil {
 		return nil, err
@@ -50,7 +51,7 @@ func (m *member) join(ctx context.Context, subscription []byte) (*assignment, er
 	if err != nil {
 		return nil, err
 	}
-	a := &assignment{group: m.config.Group, member: m.id, generation: joined.GenerationID}
+	a = &assignment{group: m.config.Group, member: m.id, generation: joined.GenerationID, topics: topics}
 	request := &syncgroup.Request{GroupID: a.group, GenerationID: a.generation, MemberID: a.member}
 	if joined.LeaderID == m.id {
 		request.Assignments, a.partitionCounts, err = m.assignAsLeader(ctx, joined.Members)
@@ -58,7 +59,7 @@ func (m *member) join(ctx context.Context, subscription []byte) (*assignment, er
 			return nil, err
 		}
 	}
-	resp, err := m.send(ctx, request, m.config.SessionTimeout) // the leader may have died
+	resp, _, err := m.sendToCoordinator(ctx, request, m.config.SessionTimeout) // the leader may have died
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,7 @@ func (m *member) sendJoin(ctx context.Context, subscription []byte) (*joingroup.
 		ctx, cancel = syncutil.WithGracePeriod(ctx, m.config.CloseTimeout/4)
 		defer cancel()
 	}
-	resp, err := m.send(ctx, &joingroup.Request{
+	resp, _, err := m.sendToCoordinator(ctx, &joingroup.Request{
 		GroupID: m.config.Group, MemberID: m.id, ProtocolType: "consumer",
 		SessionTimeoutMS:   int32(m.config.SessionTimeout.Milliseconds()),
 		RebalanceTimeoutMS: int32(m.config.RebalanceTimeout.Milliseconds()),
@@ -132,7 +133,7 @@ func (m *member) heartbeatLoop(ctx context.Context, a *assignment, report func(e
 func (m *member) heartbeat(ctx context.Context, a *assignment, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	resp, err := m.send(ctx, &heartbeat.Request{GroupID: a.group, GenerationID: a.generation, MemberID: a.member}, 0)
+	resp, _, err := m.sendToCoordinator(ctx, &heartbeat.Request{GroupID: a.group, GenerationID: a.generation, MemberID: a.member}, 0)
 	if err != nil {
 		return err
 	}
@@ -143,7 +144,7 @@ func (m *member) heartbeat(ctx context.Context, a *assignment, deadline time.Tim
 func (m *member) leave(ctx context.Context) (err error) {
 	for try := 0; try < 2 && m.id != "" && ctx.Err() == nil; try++ {
 		var resp protocol.Message
-		resp, err = m.send(ctx, &leavegroup.Request{GroupID: m.config.Group, MemberID: m.id}, 0)
+		resp, _, err = m.sendToCoordinator(ctx, &leavegroup.Request{GroupID: m.config.Group, MemberID: m.id}, 0)
 		if err == nil {
 			err = wire.ErrorFor(resp.(*leavegroup.Response).ErrorCode)
 		}
@@ -153,14 +154,6 @@ func (m *member) leave(ctx context.Context) (err error) {
 		m.forgetCoordinator()
 	}
 	return err
-}
-
-// send sends a request whose response the coordinator may delay by up to held.
-func (m *member) send(ctx context.Context, request protocol.Message, held time.Duration) (protocol.Message, error) {
-	ctx, cancel := context.WithTimeout(ctx, held+m.config.RequestTimeout)
-	defer cancel()
-	resp, _, err := m.sendToCoordinator(ctx, request)
-	return resp, err
 }
 
 // handleErrorCode converts a response code to an error, and clears an expired member ID.
@@ -181,7 +174,7 @@ func (m *member) assignAsLeader(ctx context.Context, members []joingroup.Respons
 		subscriptions[other.MemberID] = s
 	}
 	readers := eligibleMembers(subscriptions)
-	topics, err := m.describeTopics(ctx, slices.Sorted(maps.Keys(readers)))
+	topics, err := m.wire.Topics(ctx, slices.Sorted(maps.Keys(readers)))
 	if err != nil {
 		return nil, nil, err
 	}

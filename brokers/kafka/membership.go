@@ -9,7 +9,6 @@ import (
 	"github.com/segmentio/kafka-go"
 
 	"github.com/ackafter/ackafter/brokers"
-	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/checkpoint"
 )
@@ -72,7 +71,7 @@ func (m *membership) locateCoordinator(ctx context.Context) int32 {
 func (m *membership) join(ctx context.Context, first bool) (*assignment, error) {
 	c := m.client.config
 	m.member.lastCoordinator = -1
-	topics, err := m.member.describeTopics(ctx, c.Topics)
+	topics, err := m.client.wire.Topics(ctx, c.Topics)
 	if err != nil {
 		return nil, err
 	}
@@ -83,9 +82,11 @@ func (m *membership) join(ctx context.Context, first bool) (*assignment, error) 
 		m.tracker.recordTopic(t)
 		m.history.observe(t)
 	}
-	slow := time.AfterFunc(2*c.HeartbeatInterval, m.tracker.logSlowJoin) // live members have noticed the rebalance by then
+	slow := time.AfterFunc(2*c.HeartbeatInterval, func() { // live members have noticed the rebalance by then
+		m.tracker.log.Info("still joining the group, which waits for a member that is busy or was killed", "session_timeout", c.SessionTimeout.String())
+	})
 	defer slow.Stop()
-	return m.member.join(ctx, wire.EncodeSubscription(c.Topics, partitionCounts(topics)))
+	return m.member.join(ctx, topics)
 }
 
 // leave leaves the group, within CloseTimeout.

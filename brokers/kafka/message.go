@@ -37,7 +37,8 @@ type Record struct {
 	// (message.timestamp.type).
 	AppendTime bool
 
-	stream *stream
+	stream   *stream
+	sequence int64 // in the window of stream
 }
 
 // LogPosition returns the value of [consumer.PositionID], as in "orders~<topic ID>/3@1842~7",
@@ -67,10 +68,11 @@ type delivery struct {
 // NewMessage returns the message that a [Source] would deliver for m, for use in handler tests
 // (see package consumertest). Its Record has a placeholder TopicID.
 func NewMessage(m kafka.Message) *consumer.Message {
-	s := &stream{topic: m.Topic, partition: m.Partition, name: partitionName(m.Topic, m.Partition), idText: "AAAAAAAAAAAAAAAAAAAAAQ"}
+	s := &stream{topic: m.Topic, partition: m.Partition, name: partitionName(m.Topic, m.Partition)}
+	s.metadata.TopicID = "AAAAAAAAAAAAAAAAAAAAAQ"
 	r := &wire.Record{Offset: m.Offset, Time: m.Time, Key: m.Key, Value: m.Value}
 	for _, h := range m.Headers {
 		r.Headers = append(r.Headers, wire.Header(h))
 	}
-	return s.message(r, &wire.Batch{})
+	return s.message(r, &wire.Batch{}, 0)
 }

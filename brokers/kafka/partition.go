@@ -12,8 +12,6 @@ import (
 
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
-	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
@@ -21,25 +19,21 @@ import (
 // changes its fields.
 type partitionReader struct {
 	*stream
-	client          *client
-	fetcher         *fetcher
-	commits         *committer
-	tracker         *healthTracker
-	starts          *startOffsets
-	keeper          *checkpoint.Keeper // nil without consumer.Config.Rewind
-	leader          int32              // of the last attempt, or -1
-	replica         int32              // broker to fetch from, or -1 for the leader
-	lastEnd         *logEnd            // from the previous fetch; nil if there was none or it failed
-	replicaUntil    time.Time          // when the leader must choose the replica again
-	leaderOnlyUntil time.Time          // set after a replica fails
-	epoch           int32              // leader epoch of the last fetched batch, or -1
-	corruptOffset   int64              // where decoding last failed, or -1
-	outOfRangeSince time.Time          // zero while the offset is in range
+	*generation
+
+	leader          int32     // of the last attempt, or -1
+	replica         int32     // broker to fetch from, or -1 for the leader
+	lastEnd         *logEnd   // from the previous fetch; nil if there was none or it failed
+	replicaUntil    time.Time // when the leader must choose the replica again
+	leaderOnlyUntil time.Time // set after a replica fails
+	epoch           int32     // leader epoch of the last fetched batch, or -1
+	corruptOffset   int64     // where decoding last failed, or -1
+	outOfRangeSince time.Time // zero while the offset is in range
 }
 
-// run fetches and serves until ctx is canceled, serve returns or the partition is unreadable. It
+// consume fetches and serves until ctx is canceled, serve returns or the partition is unreadable. It
 // returns errServeReturned if serve returns nil early. The caller makes the final commit.
-func (p *partitionReader) run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
+func (p *partitionReader) consume(ctx context.Context) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	var once sync.Once
@@ -55,7 +49,7 @@ func (p *partitionReader) run(ctx context.Context, serve func(context.Context, c
 			p.fail(err)
 		}
 	})
-	err := serve(ctx, p.stream)
+	err := p.serve(ctx, p.stream)
 	if err == nil && ctx.Err() == nil {
 		err = errServeReturned
 	}
@@ -81,23 +75,21 @@ func (p *partitionReader) fetchLoop(ctx context.Context) error {
 			offset, err = p.startOffset(ctx)
 			began = err == nil
 		}
-		if maybeRecreated(err) && p.client.recreated(ctx, p.topic, p.id) {
-			p.stopCommits()
-			return errRecreated
+		if maybeRecreated(err) && errors.Is(p.checkTopicID(ctx), errRecreated) {
+			err = errRecreated
 		}
 		if errors.Is(err, kafka.OffsetOutOfRange) {
 			offset, err = p.handleOutOfRange(ctx, offset)
 		}
-		if final := (*fatalError)(nil); errors.As(err, &final) {
-			return final.err
-		}
-		if ctx.Err() != nil {
+		switch {
+		case errors.Is(err, errRecreated):
+			p.stopCommits()
+			return err
+		case errors.Is(err, errPositionLost), errors.Is(err, ErrOffsetOutOfRange):
+			return err
+		case ctx.Err() != nil, errors.Is(err, errCorruptBatchQueued):
 			return nil
-		}
-		if err != nil {
-			if errors.Is(err, errCorruptBatchQueued) {
-				return nil // the stream fails once all earlier messages are settled
-			}
+		case err != nil:
 			if !began {
 				p.leader, _ = p.client.wire.KnownLeader(p.topic, p.partition)
 			}
@@ -117,7 +109,7 @@ func (p *partitionReader) fetchLoop(ctx context.Context) error {
 func (p *partitionReader) locateLeader(ctx context.Context) int32 {
 	leader, loaded := p.client.wire.KnownLeader(p.topic, p.partition)
 	if time.Since(loaded) > failoverInterval/2 {
-		leader, _ = p.client.leader(ctx, p.topic, p.partition, wire.Fresh)
+		leader, _ = p.client.wire.Leader(ctx, p.topic, p.partition, wire.Fresh)
 	}
 	return leader
 }
@@ -174,7 +166,7 @@ func (p *partitionReader) awaitResult(ctx context.Context, offset int64) (r *wir
 		if known == nil {
 			maxAge = wire.Fresh
 		}
-		p.leader, err = p.client.leader(ctx, p.topic, p.partition, maxAge)
+		p.leader, err = p.client.wire.Leader(ctx, p.topic, p.partition, maxAge)
 		if err != nil {
 			return nil, err
 		}
@@ -233,7 +225,7 @@ func (p *partitionReader) enqueue(ctx context.Context, bs []*wire.Batch, next in
 	return next, errCorruptBatchQueued
 }
 
-// errCorruptBatchQueued stops the fetch loop. The stream fails when it reaches the batch.
+// errCorruptBatchQueued stops the fetch loop. The stream fails once all earlier messages are settled.
 var errCorruptBatchQueued = errors.New("a corrupt batch is queued")
 
 // fetchFailed falls back to the leader, and returns nil if it was a replica that failed. Fetches
@@ -245,7 +237,7 @@ func (p *partitionReader) fetchFailed(ctx context.Context, err error) error {
 		return err
 	}
 	p.leaderOnlyUntil = time.Now().Add(replicaCooldown)
-	p.tracker.logReplicaFailure(p.name, err)
+	p.tracker.log.Warn("the replica of Config.Rack cannot be read; falling back to the leader", "partition", p.name, "error", err)
 	return nil
 }
 
@@ -256,15 +248,15 @@ const replicaLifetime = 15 * time.Second
 // replicaCooldown is how long a partition is read from the leader after a replica fails.
 const replicaCooldown = time.Minute
 
-// checkTopicID returns an error when the topic was recreated. It is needed after a
-// fetch by name, which may have read the new topic.
+// checkTopicID returns errRecreated if the topic was recreated, and nil if it certainly was not. It is
+// needed after a fetch by name, which may have read the new topic.
 func (p *partitionReader) checkTopicID(ctx context.Context) error {
 	if p.id.IsZero() {
 		return nil
 	}
-	ids, err := p.client.topicIDs(ctx, []string{p.topic})
-	if err == nil && ids[p.topic] != p.id {
-		err = fmt.Errorf("topic %q: %w", p.topic, kafka.UnknownTopicID)
+	topics, err := p.client.existingTopics(ctx, p.topic)
+	if err != nil {
+		return err
 	}
-	return err
+	return p.compareTopic(topics)
 }

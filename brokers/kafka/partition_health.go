@@ -1,8 +1,13 @@
 package kafka
 
 import (
+	"context"
 	"fmt"
 	"time"
+
+	"github.com/segmentio/kafka-go"
+
+	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 )
 
 // PartitionHealth is a snapshot of one partition's progress. Until the start offset is known, all
@@ -34,22 +39,34 @@ type PartitionHealth struct {
 func (p *partitionReader) health() PartitionHealth {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	at := p.window.Progress()
 	h := PartitionHealth{
-		Topic: p.topic, Partition: p.stream.partition,
-		Position: p.watermark.end, Settled: p.watermark.position(), Committed: p.committed,
-		HighWatermark: p.highWatermark, Advanced: p.advanced,
+		Topic: p.topic, Partition: p.partition, Position: at.Delivered, Settled: at.Settled, Committed: at.Committed,
+		HighWatermark: p.highWatermark, Lag: max(0, p.readable-at.Settled), Advanced: p.advanced,
 	}
-	if !p.begun {
-		h.Position = -1
-		h.Settled = -1
-		h.Advanced = time.Time{}
-		return h
-	}
-	h.Lag = max(0, p.readable-h.Settled)
-	if h.Lag == 0 {
+	if h.Lag == 0 && at.Settled >= 0 {
 		h.Advanced = time.Now()
 	}
 	return h
+}
+
+// loadLogEnd updates the end of the log between fetches, unless a fetch has seen a later one.
+func (p *partitionReader) loadLogEnd(ctx context.Context) {
+	readable, err := p.listOffset(ctx, kafka.LastOffset, wire.Cached)
+	if err != nil {
+		return
+	}
+	highWatermark, err := p.client.wire.ListOffset(ctx, p.topic, p.partition, kafka.LastOffset, kafka.ReadUncommitted, wire.Cached)
+	if err != nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.highWatermark = max(p.highWatermark, highWatermark)
+	if readable > p.readable {
+		p.readable = readable
+		p.openSince = time.Time{}
+	}
 }
 
 func (p *partitionReader) setPaused(paused bool) {
@@ -66,15 +83,15 @@ func (p *partitionReader) setPaused(paused bool) {
 func (p *partitionReader) stallError(limit time.Duration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch settled := p.watermark.position(); {
-	case limit <= 0 || !p.begun || p.paused || time.Since(p.resumed) <= limit:
+	switch settled := p.window.Progress().Settled; {
+	case limit <= 0 || settled < 0 || p.paused || time.Since(p.resumed) <= limit:
 	case settled < p.readable && time.Since(p.advanced) > limit:
 		return fmt.Errorf("kafka: %s is stalled at offset %d since %s, with %d messages left: the message there is not settled",
 			p.name, settled, p.advanced.Format(time.RFC3339), p.readable-settled)
 	case settled >= p.readable && !p.openSince.IsZero() && time.Since(p.openSince) > limit:
 		return fmt.Errorf("kafka: %s is stalled at offset %d since %s, with %d messages left: a producer has an open transaction there; "+
 			"`kafka-transactions describe-producers --topic %s --partition %d` names it, and `abort` ends one that outlives its transaction.timeout.ms",
-			p.name, p.readable, p.openSince.Format(time.RFC3339), p.highWatermark-p.readable, p.topic, p.stream.partition)
+			p.name, p.readable, p.openSince.Format(time.RFC3339), p.highWatermark-p.readable, p.topic, p.partition)
 	}
 	return nil
 }

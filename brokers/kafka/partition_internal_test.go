@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/ackafter/ackafter/brokers/internal/window"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/consumer"
 )
@@ -47,7 +48,7 @@ func testDamage(t *testing.T, records []byte, want string) {
 		failed = err
 		cancel()
 	}
-	p.begin(offset{at: 0, epoch: -1}, 0)
+	p.begin(window.Position{Epoch: -1}, true)
 	bs, next, decodeErr := (&wire.FetchResult{Records: records}).Batches(0)
 	p.corruptOffset = 1 // it was fetched once before
 	if _, err := p.enqueue(ctx, bs, next, decodeErr); err != nil && !errors.Is(err, errCorruptBatchQueued) {
@@ -77,7 +78,7 @@ func testDamage(t *testing.T, records []byte, want string) {
 	if !errors.Is(failed, ErrUnreadable) || !strings.Contains(failed.Error(), "t/0") || !strings.Contains(failed.Error(), want) {
 		t.Errorf("the error is %v, want %q in it", failed, want)
 	}
-	if o, _ := p.pendingCommit(); o.at != 1 {
-		t.Errorf("%d would be committed, and the damage is at 1", o.at)
+	if o := p.pendingCommit(true); o.Offset != 1 {
+		t.Errorf("%d would be committed, and the damage is at 1", o.Offset)
 	}
 }

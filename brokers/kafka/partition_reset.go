@@ -2,48 +2,88 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/segmentio/kafka-go"
 
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
+	"github.com/ackafter/ackafter/brokers/internal/window"
+	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 // startOffset returns the first offset to fetch. If the group has no committed offset, it commits
 // the chosen one immediately. Otherwise a restart could choose a later one and skip messages.
 func (p *partitionReader) startOffset(ctx context.Context) (int64, error) {
-	o, err := p.starts.get(ctx, p.topic, p.partition)
+	t, err := p.starts.get(ctx, p.topic)
 	if err != nil {
 		return -1, err
 	}
-	p.setTopicMetadata(o.id, o.metadata)
-	if err := p.openCheckpoints(ctx, o); err != nil {
+	p.setTopic(t.ID, commitmeta.ForTopic(t.ID, t.Partitions, t.commits))
+	stored, committed := t.commits[int32(p.partition)]
+	if !committed {
+		stored.Offset = -1
+	}
+	usable := committed && stored.SameTopic(p.metadata.TopicID)
+	if err := p.openCheckpoints(ctx, stored, usable); err != nil {
 		return -1, err
 	}
-	again := p.starts.history.wasRecreated(p.topic)
-	switch {
-	case o.at >= 0 && o.staleTopicID == "" && p.checkpoints != nil:
-		return p.beginAtCheckpoint(o), nil
-	case o.at >= 0 && o.staleTopicID == "":
-		p.epoch = o.epoch
-		p.begin(o, o.at)
-		return o.at, nil
-	case o.staleTopicID != "" && !again:
-		return p.handleTopicMismatch(ctx, o)
+	recreated := p.history.observe(t.Topic)
+	if usable {
+		return p.resume(stored), nil
 	}
-	first, last, err := p.client.offsetRange(ctx, p.topic, p.partition)
+	first, last, err := p.offsetRange(ctx)
 	if err != nil {
 		return -1, err
 	}
 	to := first
-	switch {
-	case again:
-		p.tracker.logRecreated(p.name, o.at, first)
-	case p.client.config.Start == StartLast && !o.added:
-		to = p.starts.history.rememberEnd(p.name, o.id, -1, last)
+	switch added := p.partition >= p.metadata.Partitions; {
+	case recreated:
+		p.tracker.log.Warn("the topic was deleted and recreated; beginning at its first message",
+			"partition", p.name, "committed_before", stored.Offset, "now", first)
+	case committed:
+		return p.applyOutOfRangePolicy(ctx, stored.Offset, first, first, last, fmt.Sprintf("but for a topic with the id %s, and this one has the id %s: "+
+			"the topic was deleted and created again, or the offset was copied from another cluster "+
+			"(to use it as it is: kafka-consumer-groups --reset-offsets --to-current)", stored.TopicID, t.ID))
+	case p.client.config.Start == StartLast && !added:
+		to = p.history.rememberEnd(p.name, t.ID, -1, last)
 	}
 	return to, p.resetOffset(ctx, to)
+}
+
+// resume begins the stream at the committed offset, or at the checkpoint if that is behind, and
+// returns that offset.
+func (p *partitionReader) resume(stored commitmeta.Commit) int64 {
+	at := window.Position{Epoch: stored.Epoch, Offset: stored.Offset}
+	if p.checkpoints != nil {
+		if offset := p.checkpoints.Offset(); offset != at.Offset {
+			at = window.Position{Epoch: -1, Offset: offset}
+		}
+		defer syncutil.Signal(p.commits.commitSoon) // the offset may be new, or lack its mark
+	}
+	p.epoch = at.Epoch
+	p.begin(at, p.checkpoints == nil)
+	return at.Offset
+}
+
+// offsetRange returns the partition's first offset and the offset after its last readable message.
+// With read_committed, the latter is the last stable offset.
+func (p *partitionReader) offsetRange(ctx context.Context) (first, last int64, err error) {
+	first, err = p.listOffset(ctx, kafka.FirstOffset, wire.Fresh)
+	if err == nil {
+		last, err = p.listOffset(ctx, kafka.LastOffset, wire.Cached)
+	}
+	if errors.Is(err, offsetNotAvailable) {
+		err = fmt.Errorf("the new leader cannot report the end offset yet: %w", err)
+	}
+	return first, last, err
+}
+
+// listOffset calls wire.Client.ListOffset for this partition.
+func (p *partitionReader) listOffset(ctx context.Context, which int64, maxAge time.Duration) (int64, error) {
+	return p.client.wire.ListOffset(ctx, p.topic, p.partition, which, p.client.isolation(), maxAge)
 }
 
 // resetOffset moves the stream to a new offset and commits that offset.
@@ -51,13 +91,13 @@ func (p *partitionReader) resetOffset(ctx context.Context, to int64) error {
 	p.epoch = -1
 	p.commits.betweenCommits(func() {
 		p.checkpoints.Restart(to)
-		p.begin(offset{at: to, epoch: -1}, -1)
+		p.begin(window.Position{Epoch: -1, Offset: to}, false)
 	})
 	err := p.commits.flush(ctx)
 	if err != nil {
-		syncutil.Signal(p.commitSoon) // partitions whose commit failed do not request another; see requestCommit
+		syncutil.Signal(p.commits.commitSoon) // a window whose commit failed does not request another
 	}
-	if p.hasCommitted(to) {
+	if p.window.Progress().Committed >= to {
 		return nil
 	}
 	return err
@@ -65,7 +105,7 @@ func (p *partitionReader) resetOffset(ctx context.Context, to int64) error {
 
 // handleOutOfRange returns where to continue after the broker rejected offset as out of range.
 func (p *partitionReader) handleOutOfRange(ctx context.Context, offset int64) (int64, error) {
-	first, last, err := p.client.offsetRange(ctx, p.topic, p.partition)
+	first, last, err := p.offsetRange(ctx)
 	if err != nil {
 		return offset, err
 	}
@@ -78,7 +118,7 @@ func (p *partitionReader) handleOutOfRange(ctx context.Context, offset int64) (i
 		return offset, kafka.OffsetOutOfRange
 	case !settled:
 		// Rejoin, so that the policy is applied to the committed offset.
-		return offset, &fatalError{errPositionLost}
+		return offset, errPositionLost
 	}
 	holds := fmt.Sprintf("but the log holds %d to %d: ", first, last)
 	switch {
@@ -114,9 +154,9 @@ func (p *partitionReader) handleDivergence(ctx context.Context, offset, at int64
 	case p.replica >= 0:
 		return offset, p.fetchFailed(ctx, fmt.Errorf("its log differs from offset %d on", at))
 	case !p.settledUpTo(offset):
-		return offset, &fatalError{errPositionLost}
+		return offset, errPositionLost
 	}
-	first, last, err := p.client.offsetRange(ctx, p.topic, p.partition)
+	first, last, err := p.offsetRange(ctx)
 	if err != nil {
 		return offset, err
 	}
@@ -125,17 +165,6 @@ func (p *partitionReader) handleDivergence(ctx context.Context, offset, at int64
 
 const truncated = "a broker has lost messages, and others may have been written in their place (unclean leader election?)"
 
-// handleTopicMismatch handles an offset that was committed for another topic with the same name.
-func (p *partitionReader) handleTopicMismatch(ctx context.Context, o offset) (int64, error) {
-	first, last, err := p.client.offsetRange(ctx, p.topic, p.partition)
-	if err != nil {
-		return -1, err
-	}
-	return p.applyOutOfRangePolicy(ctx, o.at, first, first, last, fmt.Sprintf("but for a topic with the id %s, and this one has the id %s: "+
-		"the topic was deleted and created again, or the offset was copied from another cluster "+
-		"(to use it as it is: kafka-consumer-groups --reset-offsets --to-current)", o.staleTopicID, o.id))
-}
-
 // applyOutOfRangePolicy applies Config.OutOfRange to an unusable committed offset. OutOfRangeFirst
 // continues at oldest; first and last are the bounds of the log.
 func (p *partitionReader) applyOutOfRangePolicy(ctx context.Context, offset, oldest, first, last int64, why string) (int64, error) {
@@ -143,12 +172,13 @@ func (p *partitionReader) applyOutOfRangePolicy(ctx context.Context, offset, old
 	c := p.client.config
 	switch c.OutOfRange {
 	case OutOfRangeFail:
-		return offset, &fatalError{fmt.Errorf("kafka: %s: %w: the group %q has committed the offset %d, %s; "+
+		return offset, fmt.Errorf("kafka: %s: %w: the group %q has committed the offset %d, %s; "+
 			"set Config.OutOfRange, or set the group's offset (kafka-consumer-groups --reset-offsets)",
-			p.name, ErrOffsetOutOfRange, c.Group, offset, why)}
+			p.name, ErrOffsetOutOfRange, c.Group, offset, why)
 	case OutOfRangeLast:
-		to = p.starts.history.rememberEnd(p.name, p.id, offset, last)
+		to = p.history.rememberEnd(p.name, p.id, offset, last)
 	}
-	p.tracker.logOffsetReset(p.name, offset, to, first, last, why)
+	p.tracker.log.Warn("the committed offset is out of range; resetting it (Config.OutOfRange)",
+		"partition", p.name, "committed", offset, "now", to, "log_start", first, "log_end", last, "reason", why)
 	return to, p.resetOffset(ctx, to)
 }

@@ -56,10 +56,10 @@ type PublisherConfig struct {
 // Publisher writes outbox events to their topics. It implements [brokers.Publisher], connects on
 // demand, and is safe for concurrent use. Create it with [NewPublisher].
 type Publisher struct {
-	config      Config // connection settings
+	client      *client
 	producer    producer
 	partitioner partitioner
-	client      lazyClient
+	inUse       sync.RWMutex // read-locked while a call uses client
 }
 
 // NewPublisher returns a Publisher, or an error that lists every invalid field of c. It does not
@@ -76,7 +76,7 @@ func NewPublisher(c PublisherConfig) (*Publisher, error) {
 	if err != nil {
 		return nil, errors.New(strings.ReplaceAll(err.Error(), "Config.", "PublisherConfig."))
 	}
-	return &Publisher{config: config.withDefaults(), producer: producer{compression: c.Compression}, partitioner: partitioner{balancer: c.Balancer}}, nil
+	return &Publisher{client: connect(config.withDefaults()), producer: producer{compression: c.Compression}, partitioner: partitioner{balancer: c.Balancer}}, nil
 }
 
 func validateBalancer(b kafka.Balancer) error {
@@ -92,7 +92,7 @@ func validateBalancer(b kafka.Balancer) error {
 
 // Validate returns an error unless p was created by [NewPublisher].
 func (p *Publisher) Validate() error {
-	if p == nil || p.config.Brokers == nil {
+	if p == nil || p.client == nil {
 		return errors.New("kafka: create the Publisher with NewPublisher")
 	}
 	return nil
@@ -124,9 +124,9 @@ func (*Publisher) System() string { return "kafka" }
 // topic or permission is a failed attempt, and so is a record that makes the broker close the
 // connection. Publish never creates topics.
 func (p *Publisher) Publish(ctx context.Context, ms []*consumer.Message) []error {
-	c := p.client.acquire(p.config)
-	defer p.client.release()
-	call := &produceCall{client: c, producer: &p.producer, partitioner: &p.partitioner, ms: ms, results: make([]error, len(ms))}
+	p.inUse.RLock()
+	defer p.inUse.RUnlock()
+	call := &produceCall{Publisher: p, ms: ms, results: make([]error, len(ms))}
 	var all sync.WaitGroup
 	for to, indexes := range call.route(ctx) {
 		all.Go(func() { call.write(ctx, to, indexes) })
@@ -140,7 +140,11 @@ func (p *Publisher) Publish(ctx context.Context, ms []*consumer.Message) []error
 
 // Close waits for running Publish calls and closes the connections. A later Publish reconnects.
 func (p *Publisher) Close() error {
-	p.client.close()
+	p.inUse.Lock()
+	defer p.inUse.Unlock()
+	if p.client != nil {
+		p.client.wire.Close()
+	}
 	return nil
 }
 
@@ -154,11 +158,9 @@ const maxTimestampSkew = time.Minute
 
 // produceCall is the state of one Publisher.Publish call. Its methods identify messages by index.
 type produceCall struct {
-	client      *client
-	producer    *producer
-	partitioner *partitioner
-	ms          []*consumer.Message
-	results     []error
+	*Publisher
+	ms      []*consumer.Message
+	results []error
 }
 
 // route groups the messages by partition, and fails those whose topic is unavailable.
@@ -239,7 +241,7 @@ func (c *produceCall) narrowOutage(ctx context.Context, to produceTarget, err er
 		return err
 	}
 	if responded := errors.As(err, new(kafka.Error)) && !isConfigError(err); !responded {
-		if _, cluster := c.client.describeTopics(ctx, []string{to.topic}); cluster != nil && ctx.Err() == nil {
+		if _, cluster := c.client.wire.Topics(ctx, []string{to.topic}); cluster != nil && ctx.Err() == nil {
 			return err
 		}
 	}

@@ -114,7 +114,7 @@ func (s *Source) Run(ctx context.Context, serve func(context.Context, consumer.S
 	s.tracker.setUnassigned(errJoining)
 	defer s.tracker.setUnassigned(errNotRunning)
 	c := connect(s.config)
-	defer c.close()
+	defer c.wire.Close()
 	m := &membership{tracker: s.tracker, client: c, member: &member{client: c}, serve: serve, history: newTopicHistory(), keeper: checkpoint.Attach(ctx)}
 	defer m.leave()
 	return m.run(ctx)
@@ -146,8 +146,8 @@ func (s *Source) Check(ctx context.Context, p consumer.Plan) error {
 
 func (s *Source) checkCluster(ctx context.Context, p consumer.Plan) error {
 	c := connect(s.config)
-	defer c.close()
-	if _, err := c.describeTopics(ctx, s.config.Topics); err != nil {
+	defer c.wire.Close()
+	if _, err := c.wire.Topics(ctx, s.config.Topics); err != nil {
 		return explain(s.config, err)
 	}
 	for _, topic := range s.config.Topics {

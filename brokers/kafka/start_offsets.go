@@ -3,10 +3,12 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
 	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/protocol/offsetfetch"
 
 	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
@@ -16,114 +18,78 @@ import (
 // use. It is safe for concurrent use.
 type startOffsets struct {
 	client     *client
-	history    *topicHistory
 	partitions map[string][]int // assigned partitions by topic
 
-	mu      sync.Mutex
-	offsets map[string]map[int]offset
+	mu     sync.Mutex
+	topics map[string]*topicStart
 }
 
-// get returns a partition's committed offset and topic ID. The ID is loaded first, so a topic that
-// is recreated in between shows as a mismatch, and its offset is not applied to the old topic.
-func (o *startOffsets) get(ctx context.Context, topic string, partition int) (offset, error) {
+// topicStart is the state of a topic and of the group's offsets at the beginning of a generation.
+type topicStart struct {
+	wire.Topic
+	commits map[int32]commitmeta.Commit // omits partitions without a committed offset
+}
+
+// get returns the state of a topic. Its ID is loaded before the offsets, so a topic that is
+// recreated in between shows as a mismatch, and its offsets are not applied to the old topic.
+func (o *startOffsets) get(ctx context.Context, topic string) (*topicStart, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, done := o.offsets[topic]; !done {
-		if err := o.load(ctx, topic); err != nil {
-			return offset{}, err
-		}
+	if t := o.topics[topic]; t != nil {
+		return t, nil
 	}
-	at, reported := o.offsets[topic][partition]
-	if !reported {
-		return offset{}, fmt.Errorf("the response omits the committed offset of %s/%d", topic, partition)
+	missing := slices.DeleteFunc(slices.Collect(maps.Keys(o.partitions)), func(name string) bool { return o.topics[name] != nil })
+	topics, err := o.client.existingTopics(ctx, missing...)
+	if err != nil {
+		return nil, err
 	}
-	return at, nil
+	if _, exists := topics[topic]; !exists {
+		return nil, fmt.Errorf("topic %q: %w", topic, kafka.UnknownTopicOrPartition)
+	}
+	if err := o.load(ctx, topics); err != nil {
+		return nil, fmt.Errorf("load the committed offsets: %w", err)
+	}
+	return o.topics[topic], nil
 }
 
-// load loads the offsets of all topics that are not loaded yet.
-func (o *startOffsets) load(ctx context.Context, topic string) error {
-	var names []string
-	for name := range o.partitions {
-		if _, done := o.offsets[name]; !done {
-			names = append(names, name)
+// load adds topics with the offsets of all their partitions, because those of other members show
+// which partitions were added later. Unlike kafka-go's OffsetFetch, it keeps their leader epochs.
+func (o *startOffsets) load(ctx context.Context, topics map[string]wire.Topic) error {
+	request := &offsetfetch.Request{GroupID: o.client.config.Group}
+	loaded := map[string]*topicStart{}
+	omitted := map[string]bool{}
+	for name, t := range topics {
+		loaded[name] = &topicStart{Topic: t, commits: map[int32]commitmeta.Commit{}}
+		wanted := offsetfetch.RequestTopic{Name: name}
+		for p := range max(t.Partitions, slices.Max(o.partitions[name])+1) { // the metadata may be older than the assignment
+			wanted.PartitionIndexes = append(wanted.PartitionIndexes, int32(p))
+			omitted[partitionName(name, p)] = true
 		}
+		request.Topics = append(request.Topics, wanted)
 	}
-	topics, err := o.client.describeTopics(ctx, names)
-	if err != nil {
-		return fmt.Errorf("load the topic IDs: %w", err)
-	}
-	existing := map[string]wire.Topic{}
-	partitions := map[string][]int32{}
-	for _, t := range topics {
-		if t.Err == nil {
-			existing[t.Name] = t
-			partitions[t.Name] = o.wanted(t)
-		}
-	}
-	if _, exists := existing[topic]; !exists {
-		return fmt.Errorf("topic %q: %w", topic, kafka.UnknownTopicOrPartition)
-	}
-	all, err := o.client.fetchCommitted(ctx, partitions)
+	resp, _, err := o.client.sendToCoordinator(ctx, request, 0)
 	if err != nil {
 		return err
 	}
-	for name, t := range existing {
-		o.history.observeID(name, t.ID)
-		o.offsets[name] = resolveOffsets(t, all[name])
+	r := resp.(*offsetfetch.Response)
+	if r.ErrorCode != 0 {
+		return o.client.checkCoordinator(kafka.Error(r.ErrorCode))
 	}
+	for _, t := range r.Topics {
+		for _, p := range t.Partitions {
+			name := partitionName(t.Name, int(p.PartitionIndex))
+			if p.ErrorCode != 0 {
+				return fmt.Errorf("%s: %w", name, kafka.Error(p.ErrorCode))
+			}
+			if omitted[name] && p.CommittedOffset >= 0 {
+				loaded[t.Name].commits[p.PartitionIndex] = commitmeta.ParseCommit(p.CommittedOffset, p.ComittedLeaderEpoch, p.Metadata)
+			}
+			delete(omitted, name)
+		}
+	}
+	if len(omitted) > 0 {
+		return fmt.Errorf("the response omits %s", slices.Sorted(maps.Keys(omitted)))
+	}
+	maps.Copy(o.topics, loaded)
 	return nil
-}
-
-// wanted returns the partitions whose offsets are needed: those that are assigned,
-// and with StartLast all others, to recognize partitions that were added later.
-func (o *startOffsets) wanted(t wire.Topic) []int32 {
-	var all []int32
-	for _, p := range o.partitions[t.Name] {
-		all = append(all, int32(p))
-	}
-	if o.client.config.Start == StartLast {
-		for p := range int32(t.Partitions) {
-			if !slices.Contains(all, p) {
-				all = append(all, p)
-			}
-		}
-	}
-	return all
-}
-
-// resolveOffsets compares committed offsets with the current state of their topic.
-//
-// A partition without a commit either was never read or was added after the group started reading
-// the topic. The partition count in the other commits' metadata distinguishes the two. Without that
-// metadata the partition counts as added, so that nothing in it is skipped.
-func resolveOffsets(t wire.Topic, all map[int]storedOffset) map[int]offset {
-	begun := false
-	initial := 0
-	offsets := make(map[int]offset, len(all))
-	for partition, s := range all {
-		m := commitmeta.Parse(s.metadata)
-		o := offset{at: s.at, epoch: -1, mark: m.Mark, drained: m.Drained}
-		if m.TopicID != "" {
-			o.epoch = s.epoch // other clients may commit zero for an unknown epoch
-		}
-		if m.TopicID != "" && !t.ID.IsZero() && m.TopicID != t.ID.String() {
-			o.staleTopicID = m.TopicID
-		} else if s.at >= 0 {
-			begun = true
-			if n := m.Partitions; n > 0 && (initial == 0 || n < initial) {
-				initial = n
-			}
-		}
-		offsets[partition] = o
-	}
-	if !begun {
-		initial = t.Partitions
-	}
-	for partition, o := range offsets {
-		o.id = t.ID
-		o.metadata = commitmeta.Metadata{TopicID: t.ID.String(), Partitions: initial}
-		o.added = partition >= initial
-		offsets[partition] = o
-	}
-	return offsets
 }

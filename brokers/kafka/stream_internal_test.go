@@ -5,6 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/brokers/internal/window"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 	"github.com/ackafter/ackafter/consumer"
 )
@@ -15,9 +18,10 @@ func TestFullWindowIsWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		s := newStream(Config{MaxUncommitted: 2}.withDefaults(), "t", 0, 1<<20)
+		commitSoon := make(chan struct{}, 1)
+		s := newStream(Config{MaxUncommitted: 2}.withDefaults(), "t", 0, 1<<20, commitSoon)
 		s.ended = make(chan struct{})
-		s.begin(offset{}, 0)
+		s.begin(window.Position{}, true)
 		bs, _, err := (&wire.FetchResult{Records: data(0, "a", "b", "c").encode()}).Batches(0)
 		if err != nil {
 			t.Fatal("there is no batch", err)
@@ -50,15 +54,15 @@ func TestFullWindowIsWoken(t *testing.T) {
 		select {
 		case <-done:
 			t.Fatal("nothing is committed: a crash would repeat more than the window")
-		case <-s.commitSoon: // it asks for a commit
+		case <-commitSoon: // it asks for a commit
 		default:
 			t.Fatal("nobody is asked to commit")
 		}
-		o, is := s.pendingCommit()
-		if !is || o.at != 2 {
-			t.Fatalf("due is %+v, %v", o, is)
+		o := s.pendingCommit(false)
+		if o == nil || o.Offset != 2 {
+			t.Fatalf("due is %+v", o)
 		}
-		s.markCommitted(o)
+		s.window.Committed(o.Mark)
 		synctest.Wait()
 		cancel()
 		<-done
@@ -96,9 +100,9 @@ func TestBufferIsBounded(t *testing.T) {
 // advance the position.
 func TestOffsetResetAfterCompleteBatch(t *testing.T) {
 	t.Parallel()
-	s := newStream(Config{MaxUncommitted: 3}.withDefaults(), "t", 0, 1<<20)
+	s := newStream(Config{MaxUncommitted: 3}.withDefaults(), "t", 0, 1<<20, nil)
 	s.ended = make(chan struct{})
-	s.begin(offset{}, 0)
+	s.begin(window.Position{}, true)
 	deliver := func(at int64, bodies ...string) {
 		t.Helper()
 		bs, _, err := (&wire.FetchResult{Records: data(at, bodies...).encode()}).Batches(at)
@@ -118,11 +122,31 @@ func TestOffsetResetAfterCompleteBatch(t *testing.T) {
 	if !s.settledUpTo(3) {
 		t.Fatal("all is settled, so reading may begin anew")
 	}
-	s.begin(offset{at: 1, epoch: -1}, -1)
-	o, _ := s.pendingCommit()
-	s.markCommitted(o)
+	s.begin(window.Position{Epoch: -1, Offset: 1}, false)
+	o := s.pendingCommit(false)
+	s.window.Committed(o.Mark)
 	deliver(1, "x")
-	if o, _ := s.pendingCommit(); o.at != 2 {
-		t.Errorf("the offset to commit is %d, want 2", o.at)
+	if o := s.pendingCommit(false); o.Offset != 2 {
+		t.Errorf("the offset to commit is %d, want 2", o.Offset)
 	}
+}
+
+// The epoch that is committed with an offset is that of the offset before it, which a gap between batches lacks.
+func TestCommitSkipsCompactedOffsets(t *testing.T) {
+	t.Parallel()
+	s := newStream(Config{}.withDefaults(), "t", 0, 1<<20, nil)
+	s.begin(window.Position{Epoch: 3}, true)
+	compacted := data(0, "a", "c")
+	compacted.records[1].OffsetDelta = 2
+	raw := append(compacted.encode(), data(10, "d").encode()...)
+	bs, _, err := (&wire.FetchResult{Records: raw}).Batches(0)
+	require.NoError(t, err)
+	for _, b := range bs {
+		s.buffer.add(b)
+	}
+	for i, m := range s.take(10) {
+		require.NoError(t, s.Ack(t.Context(), m))
+		require.Equal(t, []window.Position{{Offset: 2}, {Epoch: -1, Offset: 10}, {Offset: 11}}[i], s.pendingCommit(false).Position)
+	}
+	require.True(t, s.settledUpTo(11))
 }

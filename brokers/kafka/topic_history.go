@@ -1,20 +1,18 @@
 package kafka
 
 import (
-	"slices"
+	"cmp"
 	"sync"
 
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
 )
 
-// topicHistory detects changes to topics across the generations of one Run. It is safe for
+// topicHistory holds what the generations of one Run know about its topics. It is safe for
 // concurrent use.
 type topicHistory struct {
-	mu         sync.Mutex
-	partitions map[string]int
-	ids        map[string]wire.TopicID
-	recreated  []string // topics that were recreated since the beginning of Run
-	ends       map[string]rememberedEnd
+	mu       sync.Mutex
+	firstIDs map[string]wire.TopicID
+	ends     map[string]rememberedEnd
 }
 
 // rememberedEnd is an end offset that was chosen as a partition's start.
@@ -25,7 +23,7 @@ type rememberedEnd struct {
 }
 
 func newTopicHistory() *topicHistory {
-	return &topicHistory{partitions: map[string]int{}, ids: map[string]wire.TopicID{}, ends: map[string]rememberedEnd{}}
+	return &topicHistory{firstIDs: map[string]wire.TopicID{}, ends: map[string]rememberedEnd{}}
 }
 
 // rememberEnd returns the end offset passed to the first call for this reset. If committing it
@@ -41,37 +39,10 @@ func (h *topicHistory) rememberEnd(partition string, id wire.TopicID, replaces, 
 	return b.at
 }
 
-// observe records t, and reports whether its ID or partition count changed.
-func (h *topicHistory) observe(t wire.Topic) (changed bool) {
-	if t.Err != nil || t.Partitions == 0 {
-		return false
-	}
-	changed = h.observeID(t.Name, t.ID)
+// observe records the ID of a topic that exists, and reports whether it was recreated during this Run.
+func (h *topicHistory) observe(t wire.Topic) (recreated bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if n, seen := h.partitions[t.Name]; seen && n != t.Partitions {
-		changed = true
-	}
-	h.partitions[t.Name] = t.Partitions
-	return changed
-}
-
-// observeID records a topic's ID, and reports whether it changed.
-func (h *topicHistory) observeID(topic string, id wire.TopicID) (changed bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	last, seen := h.ids[topic]
-	changed = seen && last != id && !last.IsZero()
-	h.ids[topic] = id
-	if changed && !slices.Contains(h.recreated, topic) {
-		h.recreated = append(h.recreated, topic)
-	}
-	return changed
-}
-
-// wasRecreated reports whether the topic was recreated during this Run.
-func (h *topicHistory) wasRecreated(topic string) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.Contains(h.recreated, topic)
+	h.firstIDs[t.Name] = cmp.Or(h.firstIDs[t.Name], t.ID)
+	return h.firstIDs[t.Name] != t.ID
 }

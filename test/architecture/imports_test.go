@@ -60,7 +60,7 @@ var rules = []rule{
 
 	{"brokers brokers/internal/... brokers/memory brokers/push", "brokers consumer"},
 	{"brokers/kafka/...", "brokers brokers/internal/... consumer github.com/twmb/franz-go/pkg/kmsg" + kafkaGo},
-	{"brokers/franz", "brokers brokers/internal/... brokers/kafka brokers/push consumer github.com/twmb/franz-go/..."},
+	{"brokers/franz", "brokers brokers/internal/... brokers/kafka brokers/push consumer github.com/twmb/franz-go/... golang.org/x/sync/errgroup"},
 	{"brokers/sqs", "brokers brokers/internal/... brokers/push consumer github.com/aws/... golang.org/x/sync/errgroup"},
 	{"brokers/pubsub", "brokers brokers/internal/... brokers/push consumer cloud.google.com/go/pubsub/v2/... github.com/googleapis/gax-go/v2 google.golang.org/... golang.org/x/sync/errgroup"},
 	{"brokers/rabbitmq/...", "brokers brokers/internal/... consumer github.com/rabbitmq/amqp091-go"},

@@ -63,6 +63,48 @@ func Parse(text string) (m Metadata) {
 	return m
 }
 
+// SameTopic reports whether an offset that was committed with m belongs to the topic with the given ID.
+func (m Metadata) SameTopic(id string) bool { return m.TopicID == "" || id == "" || m.TopicID == id }
+
+// Commit is an offset that a group has committed.
+type Commit struct {
+	Metadata
+	Offset int64
+	Epoch  int32 // leader epoch of the message before Offset, or -1
+}
+
+// ParseCommit returns a commit as the coordinator reports it.
+func ParseCommit(offset int64, epoch int32, metadata string) Commit {
+	c := Commit{Metadata: Parse(metadata), Offset: offset, Epoch: epoch}
+	if c.TopicID == "" {
+		c.Epoch = -1 // other clients may commit zero for an unknown epoch
+	}
+	return c
+}
+
+// ForTopic returns the metadata to commit for a topic, given the group's commits by partition.
+//
+// A partition without a commit either was never read or was added after the group started reading
+// the topic. Partitions, the lowest count in the other commits, distinguishes the two. If they have
+// none it is zero, so that the partition counts as added and nothing in it is skipped.
+func ForTopic(id [16]byte, partitions int, commits map[int32]Commit) Metadata {
+	m := Metadata{TopicID: FormatTopicID(id)}
+	begun := false
+	for _, c := range commits {
+		if !c.SameTopic(m.TopicID) {
+			continue
+		}
+		begun = true
+		if c.Partitions > 0 && (m.Partitions == 0 || c.Partitions < m.Partitions) {
+			m.Partitions = c.Partitions
+		}
+	}
+	if !begun {
+		m.Partitions = partitions
+	}
+	return m
+}
+
 // FormatTopicID returns the form that kafka-topics prints, or "" for the zero ID of brokers before Kafka 2.8.
 func FormatTopicID(id [16]byte) string {
 	if id == [16]byte{} {

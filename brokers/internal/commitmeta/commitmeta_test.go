@@ -52,3 +52,28 @@ func FuzzCommitMetadata(f *testing.F) {
 		require.Equal(t, own, Parse(own.Encode()))
 	})
 }
+
+// The partition count identifies the partitions that were added later.
+func TestForTopic(t *testing.T) {
+	t.Parallel()
+	id := [16]byte{1}
+	own := func(n int) Commit {
+		return ParseCommit(5, 2, Metadata{TopicID: FormatTopicID(id), Partitions: n}.Encode())
+	}
+	foreign := ParseCommit(5, 0, "by another client")
+	otherTopic := ParseCommit(5, 2, Metadata{TopicID: FormatTopicID([16]byte{9}), Partitions: 1}.Encode())
+	require.EqualValues(t, 2, own(1).Epoch)
+	require.EqualValues(t, -1, foreign.Epoch)
+	for name, c := range map[string]struct {
+		commits map[int32]Commit
+		want    int
+	}{
+		"never read":       {nil, 3},
+		"grown":            {map[int32]Commit{0: own(1)}, 1},
+		"grown twice":      {map[int32]Commit{0: own(2), 1: own(1), 2: foreign}, 1},
+		"another client's": {map[int32]Commit{0: foreign}, 0},
+		"another topic's":  {map[int32]Commit{0: otherTopic}, 3},
+	} {
+		require.Equal(t, Metadata{TopicID: FormatTopicID(id), Partitions: c.want}, ForTopic(id, 3, c.commits), name)
+	}
+}

@@ -3,7 +3,7 @@ package main
 var kafkaMutants = []mutant{
 	{"handled batches stay in memory with their response", "brokers/kafka/partition.go",
 		"		*b = *fetched\n", "		b = fetched\n", "./brokers/kafka", "PausedBacklog"},
-	{"franz commits beyond an unsettled record", "brokers/franz/window.go",
+	{"franz commits beyond an unsettled record", "brokers/internal/window/window.go",
 		"&& w.unsettled[0].settled {", "&& w.settled.count <= sequence {", "module brokers/franz", "TestContract/cases/a_gap"},
 	{"an idle partition stays with a former leader", "brokers/kafka/fetcher.go",
 		" || c.moved()", "", "module test/interop/kfake", "FormerLeader"},
@@ -27,13 +27,13 @@ var kafkaMutants = []mutant{
 		"timestamp = now\n\t\t\theaders =", "timestamp = m.Time\n\t\t\theaders =", "./brokers/kafka", "RestampsDelayed"},
 	{"a rejected timestamp fails the event", "brokers/kafka/publisher.go",
 		"&& maxSkew > 0", "&& maxSkew < 0", "./brokers/kafka", "RestampsRejected"},
-	{"the watermark is one too high", "brokers/kafka/watermark.go",
-		"		return w.offsets[w.head]\n", "		return w.offsets[w.head] + 1\n", "./brokers/kafka", "Watermark|Gap"},
-	{"the highest settled offset is committed", "brokers/kafka/watermark.go",
-		"	if i > 0 {\n		return false\n	}\n", "	for j := range i {\n		w.settled[w.head+j] = true\n	}\n", "./test/e2e", "TestKafkaKilledWithAGap"},
+	{"the committed offset is one too high", "brokers/internal/window/window.go",
+		"Offset: offset + 1}", "Offset: offset + 2}", "./brokers/internal/window", "WindowModel"},
+	{"the highest settled offset is committed", "brokers/internal/window/window.go",
+		"	w.unsettled[i].settled = true\n", "	for j := range i + 1 {\n		w.unsettled[j].settled = true\n	}\n", "./test/e2e", "TestKafkaKilledWithAGap"},
 	{"offsets are committed through the newest generation there is", "brokers/kafka/committer.go",
-		"func (c *committer) send(ctx context.Context, due map[*stream]offset) error {\n",
-		"var newest sync.Map\n\nfunc (c *committer) send(ctx context.Context, due map[*stream]offset) error {\n" +
+		"func (c *committer) send(ctx context.Context, due map[*stream]*offset) error {\n",
+		"var newest sync.Map\n\nfunc (c *committer) send(ctx context.Context, due map[*stream]*offset) error {\n" +
 			"	if g, ok := newest.Load(c.gen.group); ok && g.(*assignment).generation > c.gen.generation {\n		c.gen = g.(*assignment)\n	}\n" +
 			"	newest.Store(c.gen.group, c.gen)\n",
 		"./brokers/kafka", "SlowerThan"},

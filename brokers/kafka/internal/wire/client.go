@@ -4,7 +4,7 @@
 // lacks or decodes incompletely. kafka-go's Transport is not used: it asks only the bootstrap
 // brokers for metadata, polls for a fixed list of topics, and cannot retry on a new connection.
 //
-// The package starts no goroutines. Callers set a deadline on each context.
+// The package starts no goroutines.
 package wire
 
 import (
@@ -28,6 +28,7 @@ type Client struct {
 	dialer    Dialer
 	seeds     []string
 	leaders   leaderCache
+	timeout   time.Duration
 	throttles throttles
 
 	mu        sync.Mutex
@@ -36,15 +37,16 @@ type Client struct {
 	preferred *pool            // last served a request that any broker can serve; may be nil
 }
 
-// NewClient returns a client that discovers the cluster through seeds. It connects on demand.
-func NewClient(seeds []string, d Dialer) *Client {
+// NewClient returns a client that discovers the cluster through seeds. It connects on demand, and
+// limits each request to timeout, plus any time for which the request asks the broker to wait.
+func NewClient(seeds []string, d Dialer, timeout time.Duration) *Client {
 	return &Client{
-		dialer: d, seeds: seeds, pools: map[string]*pool{}, brokers: map[int32]string{},
+		dialer: d, seeds: seeds, timeout: timeout, pools: map[string]*pool{}, brokers: map[int32]string{},
 		leaders: leaderCache{refreshing: make(chan struct{}, 1), topics: map[string]leaderEntry{}, used: map[string]time.Time{}},
 	}
 }
 
-// Close closes the connections. Call it after all requests have returned.
+// Close closes the connections. Call it after all requests have returned. A later request reconnects.
 func (c *Client) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,8 +72,9 @@ func (c *Client) MaxVersion(ctx context.Context, key kmsg.Key) (version int16, e
 	return version, err
 }
 
-// onBroker calls fn with a connection to the given broker. See pool.do.
-func (c *Client) onBroker(ctx context.Context, id int32, key kmsg.Key, fn func(conn) error) error {
+// onBroker calls fn with a connection to the given broker, which may delay its response by up to
+// held. See pool.do.
+func (c *Client) onBroker(ctx context.Context, id int32, key kmsg.Key, held time.Duration, fn func(conn) error) error {
 	c.mu.Lock()
 	address, known := c.brokers[id]
 	if !known {
@@ -80,19 +83,24 @@ func (c *Client) onBroker(ctx context.Context, id int32, key kmsg.Key, fn func(c
 	}
 	p := c.poolFor(address)
 	c.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, held+c.timeout)
+	defer cancel()
 	return p.do(ctx, key, fn)
 }
 
 // onAnyBroker tries the discovered and the bootstrap brokers until fn succeeds. An error from a
 // broker that was reached takes priority, because it names the cause, such as a wrong password.
 func (c *Client) onAnyBroker(ctx context.Context, key kmsg.Key, fn func(conn) error) (cause error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	deadline, _ := ctx.Deadline()
 	candidates := c.candidates()
 	for i, p := range candidates {
-		attempt := ctx
-		cancel := func() {}
-		if deadline, ok := ctx.Deadline(); ok && i < len(candidates)-1 {
-			attempt, cancel = context.WithTimeout(ctx, time.Until(deadline)/2) // leaves time for the others
+		limit := time.Until(deadline)
+		if i < len(candidates)-1 {
+			limit /= 2 // leaves time for the others
 		}
+		attempt, cancel := context.WithTimeout(ctx, limit)
 		err := p.do(attempt, key, fn)
 		cancel()
 		if err == nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"time"
 
 	"github.com/segmentio/kafka-go/protocol"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,11 +25,11 @@ func (c *Client) FindCoordinator(ctx context.Context, group string) (int32, erro
 	return resp.NodeID, nil
 }
 
-// Send sends one of kafka-go's group requests to a broker. resent reports that a first copy got no
-// response, and may still take effect.
-func (c *Client) Send(ctx context.Context, broker int32, req protocol.Message) (resp protocol.Message, resent bool, err error) {
+// Send sends one of kafka-go's group requests to a broker, which may delay its response by up to held.
+// resent reports that a first copy got no response, and may still take effect.
+func (c *Client) Send(ctx context.Context, broker int32, req protocol.Message, held time.Duration) (resp protocol.Message, resent bool, err error) {
 	copies := 0
-	err = c.onBroker(ctx, broker, kmsg.Key(req.ApiKey()), func(c conn) (err error) {
+	err = c.onBroker(ctx, broker, kmsg.Key(req.ApiKey()), held, func(c conn) (err error) {
 		copies++
 		resp, err = c.roundTrip(req)
 		return err
@@ -43,7 +44,7 @@ type Member struct{ ClientID, Host string }
 // DescribeGroups shows such a group as empty. It returns nil for a classic or empty group.
 func (c *Client) NewProtocolMember(ctx context.Context, coordinator int32, group string) (*Member, error) {
 	var resp kmsg.ConsumerGroupDescribeResponse
-	err := c.onBroker(ctx, coordinator, kmsg.ConsumerGroupDescribe, func(c conn) error {
+	err := c.onBroker(ctx, coordinator, kmsg.ConsumerGroupDescribe, 0, func(c conn) error {
 		if c.maxVersion(kmsg.ConsumerGroupDescribe) < 0 {
 			return nil
 		}

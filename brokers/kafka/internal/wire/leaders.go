@@ -25,6 +25,8 @@ func (c *Client) Leaders(ctx context.Context, topic string, maxAge time.Duration
 	if e := c.leaders.get(topic); e.err == nil && called.Sub(e.loaded) < maxAge {
 		return e.leaders, nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
 	select {
 	case c.leaders.refreshing <- struct{}{}:
 		defer func() { <-c.leaders.refreshing }()

@@ -12,7 +12,7 @@ import (
 func TestOlderLeaderEpochIsIgnored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := NewClient(nil, Dialer{})
+		c := NewClient(nil, Dialer{}, time.Second)
 		load := func(id byte, leader, epoch int32) int32 {
 			c.leaders.set(Topic{Name: "t", ID: TopicID{id}}, []kmsg.MetadataResponseTopicPartition{{Leader: leader, LeaderEpoch: epoch}})
 			leader, _ = c.KnownLeader("t", 0)
