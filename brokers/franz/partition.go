@@ -106,12 +106,12 @@ func (p *partition) add(fetched kgo.FetchPartition, assigned int) {
 	if len(fetched.Records) == 0 {
 		return
 	}
-	p.endAtStart.CompareAndSwap(0, fetched.HighWatermark)
 	if p.settings.isolation != 0 { // read_committed
 		p.end.Store(fetched.LastStableOffset)
 	} else {
 		p.end.Store(fetched.HighWatermark)
 	}
+	p.endAtStart.CompareAndSwap(0, fetched.HighWatermark) // after end, which drained then reads
 	p.buffer.add(fetched.Records, max(256<<10, min(4<<20, 64<<20/assigned)))
 }
 

@@ -23,7 +23,10 @@ const (
 type fetcher struct {
 	send    func(context.Context, wire.FetchRequest) ([]wire.FetchResult, error)
 	maxWait time.Duration
-	calls   chan *fetchCall
+	running sync.WaitGroup // ends with the context of fetch
+
+	mu     sync.Mutex
+	queues map[fetchTarget]chan *fetchCall
 }
 
 // fetchTarget is what the partitions of one request have in common.
@@ -45,16 +48,16 @@ type fetchCall struct {
 }
 
 func newFetcher(send func(context.Context, wire.FetchRequest) ([]wire.FetchResult, error), maxWait time.Duration) *fetcher {
-	return &fetcher{send: send, maxWait: maxWait, calls: make(chan *fetchCall)}
+	return &fetcher{send: send, maxWait: maxWait, queues: map[fetchTarget]chan *fetchCall{}}
 }
 
 // fetch polls a partition until there is a result for its reader. An empty result counts only if
 // the end of the log differs from known, which may be nil, or if moved reports that another broker
-// has the partition now. It is safe for concurrent use.
+// has the partition now. It is safe for concurrent use. All calls must pass the same context.
 func (f *fetcher) fetch(ctx context.Context, from fetchTarget, known *logEnd, moved func() bool, p wire.FetchPartition) (*wire.FetchResult, error) {
 	call := &fetchCall{from: from, partition: p, known: known, moved: moved, result: make(chan wire.FetchResult, 1)}
 	select {
-	case f.calls <- call:
+	case f.queue(ctx, from) <- call:
 	case <-ctx.Done():
 	}
 	select {
@@ -65,28 +68,16 @@ func (f *fetcher) fetch(ctx context.Context, from fetchTarget, known *logEnd, mo
 	}
 }
 
-// run serves calls of fetch until ctx is canceled.
-func (f *fetcher) run(ctx context.Context) {
-	var running sync.WaitGroup
-	defer running.Wait()
-	queues := map[fetchTarget]chan *fetchCall{}
-	for {
-		select {
-		case call := <-f.calls:
-			queue := queues[call.from]
-			if queue == nil {
-				queue = make(chan *fetchCall)
-				queues[call.from] = queue
-				running.Go(func() { f.runTarget(ctx, queue) })
-			}
-			select {
-			case queue <- call:
-			case <-ctx.Done():
-			}
-		case <-ctx.Done():
-			return
-		}
+// queue returns the channel for the calls of a target, and starts serving it on first use.
+func (f *fetcher) queue(ctx context.Context, from fetchTarget) chan<- *fetchCall {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.queues[from] == nil {
+		calls := make(chan *fetchCall)
+		f.queues[from] = calls
+		f.running.Go(func() { f.runTarget(ctx, calls) })
 	}
+	return f.queues[from]
 }
 
 // poll is one fetch request.
@@ -100,14 +91,12 @@ type poll struct {
 // runTarget schedules the polls of one broker.
 func (f *fetcher) runTarget(ctx context.Context, calls <-chan *fetchCall) {
 	var (
-		running     sync.WaitGroup
 		waiting     []*fetchCall
 		long, short *poll // in flight
 		expected    int   // readers that got a result and have not called again
 		linger      <-chan time.Time
 		finished    = make(chan *poll, 2)
 	)
-	defer running.Wait()
 	for {
 		select {
 		case call := <-calls:
@@ -140,7 +129,7 @@ func (f *fetcher) runTarget(ctx context.Context, calls <-chan *fetchCall) {
 			short = p
 			p.maxWait = min(f.maxWait, shortPollWait)
 		}
-		running.Go(func() {
+		f.running.Go(func() {
 			p.results, p.err = f.send(ctx, p.request())
 			finished <- p
 		})

@@ -29,7 +29,6 @@ func TestFetcherSharesOneLongPoll(t *testing.T) {
 			syncutil.Sleep(ctx, r.MaxWait)
 			return results, nil
 		}, time.Second)
-		go f.run(t.Context())
 		fetch := func(partition int) error {
 			_, err := f.fetch(t.Context(), fetchTarget{}, &logEnd{}, func() bool { return false }, wire.FetchPartition{Partition: partition})
 			return err

@@ -22,6 +22,7 @@ type generation struct {
 	commits    *committer
 	fetcher    *fetcher
 	starts     *startOffsets
+	end        context.CancelFunc
 	once       sync.Once
 	err        error       // the first fatal error, which Run returns
 	rejoin     atomic.Bool // this member ended the generation in order to rejoin
@@ -55,37 +56,25 @@ func newGeneration(m *membership, gen *assignment) *generation {
 // run consumes the partitions until the generation ends or ctx is canceled. Heartbeats continue
 // until the final commit is done.
 func (g *generation) run(ctx context.Context) {
-	ctx, end := context.WithCancel(ctx)
-	defer end()
+	ctx, g.end = context.WithCancel(ctx)
+	defer g.end()
 	var heartbeat sync.WaitGroup
 	defer heartbeat.Wait()
 	alive, drained := context.WithCancel(context.WithoutCancel(ctx))
 	defer drained()
-	heartbeat.Go(func() { g.member.heartbeatLoop(alive, g.assignment, g.tracker.recordHeartbeat); end() })
-	g.commits.onRecreated = end
+	heartbeat.Go(func() { g.member.heartbeatLoop(alive, g.assignment, g.tracker.recordHeartbeat); g.end() })
+	g.commits.onRecreated = g.end
 	g.tracker.setAssigned(g.assignment.generation, g.partitions)
 	var committing, working sync.WaitGroup
 	stop := make(chan struct{})
 	committing.Go(func() { g.commits.run(g.client.config.CommitInterval, stop) })
-	working.Go(func() { g.fetcher.run(ctx) })
-	working.Go(func() { g.watch(ctx, end) })
+	working.Go(func() { g.watch(ctx) })
 	working.Go(func() { g.watchLag(ctx) })
 	for _, p := range g.partitions {
-		working.Go(func() {
-			err := p.consume(ctx)
-			switch {
-			case err == nil:
-				return
-			case needsRejoin(err):
-				g.rejoin.Store(true)
-			default:
-				g.once.Do(func() { g.err = err })
-			}
-			end()
-		})
+		working.Go(func() { p.consume(ctx) })
 	}
-	<-ctx.Done()
 	working.Wait()
+	g.fetcher.running.Wait()
 	close(stop)
 	committing.Wait()
 	for _, p := range g.partitions {
@@ -93,14 +82,19 @@ func (g *generation) run(ctx context.Context) {
 	}
 }
 
-// needsRejoin reports whether rejoining the group resolves err.
-func needsRejoin(err error) bool {
-	return errors.Is(err, errServeReturned) || errors.Is(err, errPositionLost) || errors.Is(err, errRecreated)
+// finish ends the generation because of err. Run ends too, unless rejoining the group resolves err.
+func (g *generation) finish(err error) {
+	if errors.Is(err, errServeReturned) || errors.Is(err, errPositionLost) || errors.Is(err, errRecreated) {
+		g.rejoin.Store(true)
+	} else {
+		g.once.Do(func() { g.err = err })
+	}
+	g.end()
 }
 
 // watch ends the generation when a topic gains partitions or is recreated. It also reports stalled
 // partitions and foreign members.
-func (g *generation) watch(ctx context.Context, end func()) {
+func (g *generation) watch(ctx context.Context) {
 	ticker := time.NewTicker(g.client.config.WatchInterval)
 	defer ticker.Stop()
 	for known := false; ; {
@@ -111,7 +105,7 @@ func (g *generation) watch(ctx context.Context, end func()) {
 			g.tracker.logStalls(g.client.config.StallAfter)
 			g.client.wire.Rotate()
 			if g.topicsChanged(ctx) {
-				end()
+				g.end()
 				return
 			}
 		case <-ctx.Done():

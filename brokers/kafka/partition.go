@@ -31,34 +31,24 @@ type partitionReader struct {
 	outOfRangeSince time.Time // zero while the offset is in range
 }
 
-// consume fetches and serves until ctx is canceled, serve returns or the partition is unreadable. It
-// returns errServeReturned if serve returns nil early. The caller makes the final commit.
-func (p *partitionReader) consume(ctx context.Context) error {
-	ctx, end := context.WithCancel(ctx)
-	defer end()
-	var once sync.Once
-	var failed error
+// consume fetches and serves until ctx is canceled. If serve returns earlier or the partition is
+// unreadable, it ends the generation. The caller makes the final commit.
+func (p *partitionReader) consume(ctx context.Context) {
 	p.ended = ctx.Done()
-	p.fail = func(err error) {
-		once.Do(func() { failed = err })
-		end()
-	}
+	p.fail = p.generation.finish
 	var fetching sync.WaitGroup
 	fetching.Go(func() {
 		if err := p.fetchLoop(ctx); err != nil {
 			p.fail(err)
 		}
 	})
-	err := p.serve(ctx, p.stream)
-	if err == nil && ctx.Err() == nil {
-		err = errServeReturned
+	if err := p.serve(ctx, p.stream); err != nil || ctx.Err() == nil {
+		p.fail(cmp.Or(err, errServeReturned))
 	}
-	end()
 	fetching.Wait()
 	p.skipEmptyBatches()
 	p.close()
 	p.tracker.clearFailure(p.name)
-	return cmp.Or(err, failed)
 }
 
 // fetchLoop fetches until ctx is canceled. It retries transient errors and returns fatal ones.

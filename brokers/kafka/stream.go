@@ -28,7 +28,7 @@ type stream struct {
 	buffer         *buffer
 	window         *window.Window
 	ended          <-chan struct{} // closed when Next must return io.EOF
-	fail           func(error)     // ends the stream
+	fail           func(error)     // ends the generation
 	batch          *wire.Batch     // the batch that Next is reading, or nil
 	endAtStart     atomic.Int64    // the first high watermark, or -1; later messages are never redeliveries
 	// checkpoints is nil without consumer.Config.Rewind. It is set before begin.
