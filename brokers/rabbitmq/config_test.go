@@ -6,6 +6,7 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
@@ -136,4 +137,14 @@ func TestTypedNilIsRejected(t *testing.T) {
 			t.Errorf("a nil %T is valid", v)
 		}
 	}
+}
+
+// An app rejects two consumers with a common subscription, and queues of different vhosts are not one.
+func TestSubscriptionsNameTheVhostInUse(t *testing.T) {
+	t.Parallel()
+	subscriptions := func(url, vhost string) []string {
+		return newSource(t, rabbitmq.Config{URL: url, Queue: "orders", AMQP: amqp.Config{Vhost: vhost}}).Subscriptions()
+	}
+	require.NotEqual(t, subscriptions("amqp://localhost", "eu"), subscriptions("amqp://localhost", "us"))
+	require.Equal(t, subscriptions("amqp://localhost/eu", ""), subscriptions("amqp://localhost", "eu"))
 }

@@ -19,7 +19,7 @@ func (s *Source) Subscriptions() []string {
 	}
 	var subscriptions []string
 	for _, n := range s.dialer.nodes {
-		subscriptions = append(subscriptions, fmt.Sprintf("queue %q in the vhost %q at %s", s.config.Queue, n.uri.Vhost, n.address()))
+		subscriptions = append(subscriptions, fmt.Sprintf("queue %q in the vhost %q at %s", s.config.Queue, n.vhost(), n.address()))
 	}
 	return subscriptions
 }
