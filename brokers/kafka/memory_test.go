@@ -12,11 +12,11 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
-// The pause outlasts the group's timeouts, and the limit is the formula of docs/kafka.md.
+// The limit is the formula of docs/kafka.md. Without compression, the pause also outlasts the group's timeouts.
 func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 	const each, fetchBytes = 24, 2 << 20
 	partitions := testmain.Size(2, 32)
-	for _, codec := range []kafkago.Compression{0, kafkago.Snappy, kafkago.Zstd} {
+	for _, codec := range testmain.Size([]kafkago.Compression{kafkago.Zstd}, []kafkago.Compression{0, kafkago.Snappy, kafkago.Zstd}) {
 		topic := kafkatest.New(t, kafkatest.Brokers(t), partitions)
 		topic.WriteLarge(partitions, each, codec, 0)
 		config := topic.Config()

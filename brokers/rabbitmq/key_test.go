@@ -111,7 +111,7 @@ func TestDeploymentKeepsTheOrderOfKeysThatTheRunnerSets(t *testing.T) {
 	finish := make(chan struct{})
 	runner, err := consumer.New(consumer.Config[struct{}]{
 		Subscriber: "billing",
-		Source:     opaqueSource{newSource(t, config)},
+		Source:     &opaqueSource{Source: newSource(t, config)},
 		Inbox:      &waitingRunner{},
 		MessageID:  func(m *consumer.Message) (string, error) { return string(m.Body), nil },
 		Key:        func(*consumer.Message) []byte { return []byte("one") },

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/sourcelink"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
@@ -46,8 +47,23 @@ func (r *waitingRunner) Publish(_ context.Context, f consumer.Failure) error {
 	return nil
 }
 
-// opaqueSource hides all optional methods of a source.
-type opaqueSource struct{ consumer.Source }
+// opaqueSource hides all optional methods of a source, and records its latest stream.
+type opaqueSource struct {
+	consumer.Source
+	latest atomic.Pointer[servedStream]
+}
+
+type servedStream struct {
+	sourcelink.SharedStream
+	wait sourcelink.WaitReporter
+}
+
+func (s *opaqueSource) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
+	return s.Source.Run(ctx, func(ctx context.Context, stream consumer.Stream) error {
+		s.latest.Store(&servedStream{stream.(sourcelink.SharedStream), sourcelink.WaitReporterOf(ctx)})
+		return serve(ctx, stream)
+	})
+}
 
 // newWaitingRunner returns a runner whose handler fails permanently for the body "bad".
 func newWaitingRunner(t *testing.T, source consumer.Source) *waitingRunner {
@@ -101,7 +117,7 @@ func (c *client) awaitWaiting(n int) {
 	})
 }
 
-// Each cut stands for one consumer_timeout. A day has 48 of them by default.
+// Each cut stands for one consumer_timeout.
 //
 // Guarantee: B3.
 func TestWaitingDoesNotUseUpTheDeliveryLimit(t *testing.T) {
@@ -114,7 +130,8 @@ func TestWaitingDoesNotUseUpTheDeliveryLimit(t *testing.T) {
 			c := newClient(t, url, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, "x-delivery-limit": 4})
 			p, proxied := newProxy(t, url)
 			queue := newSource(t, rabbitmq.Config{URL: proxied, Queue: c.queue, Backoff: consumer.Backoff{Max: time.Millisecond}, Logger: slog.New(slog.DiscardHandler)})
-			var source consumer.Source = opaqueSource{queue}
+			opaque := &opaqueSource{Source: queue}
+			var source consumer.Source = opaque
 			if wait == "absent shard" || wait == "unavailable shard" {
 				split := consumer.Split(source, []string{"a", "b"}, func(*consumer.Message) (string, error) { return "b", nil })
 				runInBackground(t, newWaitingRunner(t, split.Source("a")))
@@ -142,22 +159,16 @@ func TestWaitingDoesNotUseUpTheDeliveryLimit(t *testing.T) {
 			}
 			c.awaitWaiting(0)
 
-			cuts := 0
+			var cut *servedStream
 			poll.Until(t, "the source stays unsubscribed", func() bool {
-				if err := queue.Health(); err != nil {
-					return strings.Contains(err.Error(), "not subscribing")
+				if s := opaque.latest.Load(); s != cut && s.ReceivingFor() > 0 && s.wait() != nil {
+					cut = s
+					p.cut()
 				}
-				time.Sleep(time.Second) // the broker delivers, and applies the acknowledgements
-				p.cut()
-				cuts++
-				time.Sleep(100 * time.Millisecond)
-				return false
+				return strings.Contains(fmt.Sprint(queue.Health()), "not subscribing")
 			})
-			for range 48 - cuts {
-				p.cut()
-				time.Sleep(10 * time.Millisecond)
-			}
-			c.awaitWaiting(remaining)
+			poll.Until(t, "the messages are back in the queue", func() bool { return must(t, c) >= remaining })
+			require.Never(t, func() bool { return opaque.latest.Load() != cut }, 250*time.Millisecond, 10*time.Millisecond, "the source subscribed again")
 			if wait == "unidentified" { // only a corrected configuration ends this wait
 				return
 			}
