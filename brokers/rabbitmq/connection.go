@@ -110,9 +110,6 @@ func (l *connection) withTimeout(limit time.Duration, f func()) {
 
 // abort closes the socket and waits for the client to shut down.
 func (l *connection) abort() {
-	if l.socket == nil {
-		return
-	}
 	_ = l.socket.Close()
 	if l.conn == nil {
 		return

@@ -43,10 +43,9 @@ type DeadLetterConfig struct {
 // It connects on demand, also after the runner has closed it at the end of Run. It is safe for
 // concurrent use, and several runners may share it.
 type DeadLetter struct {
-	config  DeadLetterConfig
-	dialer  *dialer
-	sem     chan struct{}   // a cancelable lock for channel
-	channel *publishChannel // nil while disconnected
+	config DeadLetterConfig
+	pool   channelPool
+	sem    chan struct{} // a cancelable lock, so that one connection suffices
 }
 
 // NewDeadLetter returns a DeadLetter, or an error that lists every invalid field of c. It does
@@ -59,7 +58,7 @@ func NewDeadLetter(c DeadLetterConfig) (*DeadLetter, error) {
 	if err := errors.Join(err, c.validate()); err != nil {
 		return nil, errors.New(strings.ReplaceAll(err.Error(), " Config.", " DeadLetterConfig."))
 	}
-	return &DeadLetter{config: c, dialer: dialer, sem: make(chan struct{}, 1)}, nil
+	return &DeadLetter{config: c, pool: channelPool{dialer: dialer}, sem: make(chan struct{}, 1)}, nil
 }
 
 // validate checks the fields that Config does not have.
@@ -89,11 +88,11 @@ func (d *DeadLetter) Check(ctx context.Context, _ consumer.Plan) error {
 	if err := d.Validate(); err != nil {
 		return err
 	}
-	l, err := d.dialer.openPublishChannel(ctx, 1)
+	l, err := d.pool.open(ctx)
 	if err != nil {
 		return err
 	}
-	defer l.close(d.dialer.config.CloseTimeout)
+	defer l.close(d.pool.dialer.config.CloseTimeout)
 	release := closeWhenDone(ctx, l.socket)
 	defer release()
 	if d.config.Exchange != "" {
@@ -128,20 +127,16 @@ func (d *DeadLetter) Publish(ctx context.Context, f consumer.Failure) error {
 	case <-ctx.Done():
 		return outage(ctx.Err(), "an earlier dead letter is still being published: %v", ctx.Err())
 	}
-	if d.channel != nil && d.channel.ch.IsClosed() {
-		d.drop()
+	l, err := d.pool.acquire(ctx)
+	if err != nil {
+		return err
 	}
-	if d.channel == nil {
-		d.channel, err = d.dialer.openPublishChannel(ctx, 1)
-		if err != nil {
-			return err
-		}
-	}
-	usable, err := d.channel.publish(ctx, d.config.Exchange, key, p)
+	usable, err := l.publish(ctx, d.config.Exchange, key, p)
 	if !usable {
-		err = d.explain(ctx, d.channel.node, err)
-		d.drop()
+		d.pool.discard(l)
+		return d.explain(ctx, l.node, err)
 	}
+	d.pool.release(l)
 	return err
 }
 
@@ -152,17 +147,8 @@ func (d *DeadLetter) Close() error {
 	}
 	d.sem <- struct{}{} // bounded by the context of the running Publish
 	defer func() { <-d.sem }()
-	if d.channel != nil {
-		d.channel.close(d.dialer.config.CloseTimeout)
-		d.channel = nil
-	}
+	d.pool.close()
 	return nil
-}
-
-func (d *DeadLetter) drop() {
-	d.dialer.avoid(d.channel.node)
-	d.channel.abort()
-	d.channel = nil
 }
 
 // explain adds the cause and remedy to an error from publishing a dead letter.

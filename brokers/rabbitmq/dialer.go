@@ -94,17 +94,3 @@ func (d *dialer) login(ctx context.Context) ([]amqp.Authentication, error) {
 	}
 	return []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: password}}, nil
 }
-
-// openPublishChannel opens a connection for up to the given number of unconfirmed messages.
-func (d *dialer) openPublishChannel(ctx context.Context, unconfirmed int) (*publishChannel, error) {
-	o := &publishChannel{}
-	_, err := d.connect(ctx, func(l *connection) error {
-		o.connection = l
-		l.watchAlarms()
-		return o.enableConfirms(unconfirmed)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return o, nil
-}

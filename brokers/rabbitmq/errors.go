@@ -30,12 +30,6 @@ func outage(err error, format string, args ...any) error {
 	return brokers.Outage(err, "rabbitmq: "+format, args...)
 }
 
-// unreachableError marks a failure to open the TCP connection.
-type unreachableError struct{ err error }
-
-func (e *unreachableError) Error() string { return e.err.Error() }
-func (e *unreachableError) Unwrap() error { return e.err }
-
 // loginClosedError means that the broker closed the socket during login. The cause is either wrong
 // credentials or a broker shutdown.
 type loginClosedError struct{ text string }

@@ -32,12 +32,15 @@ func (n *node) connect(ctx context.Context, setup func(*connection) error) (*con
 	err := l.open(n.url, n.clientConfig(func(network, addr string) (net.Conn, error) {
 		conn, err := n.dial(ctx, network, addr)
 		if err != nil {
-			return nil, &unreachableError{err}
+			return nil, err
 		}
 		l.socket = newSocket(conn, n.config.WriteTimeout)
 		release = closeWhenDone(ctx, l.socket)
 		return l.socket, nil
 	}))
+	if l.socket == nil {
+		return nil, outage(err, "cannot reach %s: %v (is the broker running there, and is the host of Config.URL right?)", n.address(), err)
+	}
 	if err != nil {
 		err = n.explainOpen(context.Cause(ctx), err)
 	} else if err = setup(l); err != nil {

@@ -12,13 +12,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// explainOpen adds the cause and remedy to a connection error. cause is the context's error if
+// explainOpen adds the cause and remedy to an error from the handshake. cause is the context's error if
 // cancellation closed the socket.
 func (n *node) explainOpen(cause, err error) error {
 	addr := n.address()
-	if unreachable := (*unreachableError)(nil); errors.As(err, &unreachable) {
-		return outage(err, "cannot reach %s: %v (is the broker running there, and is the host of Config.URL right?)", addr, err)
-	}
 	if cause != nil {
 		return outage(errors.Join(cause, err), "%s does not respond as an AMQP broker: %v", addr, cause)
 	}

@@ -12,13 +12,11 @@ import (
 
 // publishCall is the state of one Publisher.Publish call. It identifies events by their index in ms.
 type publishCall struct {
-	pool     *channelPool
-	isolated *isolatedKeys
-	config   *PublisherConfig
-	ms       []*consumer.Message
-	routes   []route
-	results  []error // initially brokers.ErrNotSent
-	shared   bool    // the call has several routing keys, which a timeout would separate
+	*Publisher
+	ms      []*consumer.Message
+	routes  []route
+	results []error // initially brokers.ErrNotSent
+	shared  bool    // the call has several routing keys, which a timeout would separate
 }
 
 // route is an event's routing key, or the reason why it has none.
@@ -29,7 +27,7 @@ type route struct {
 
 func newPublishCall(p *Publisher, ms []*consumer.Message) *publishCall {
 	c := &publishCall{
-		pool: &p.pool, isolated: &p.isolated, config: &p.config, ms: ms,
+		Publisher: p, ms: ms,
 		routes: make([]route, len(ms)), results: slices.Repeat([]error{brokers.ErrNotSent}, len(ms)),
 	}
 	for i, m := range ms {

@@ -17,9 +17,9 @@ type publishChannel struct {
 	returns chan amqp.Return // buffered for every unconfirmed message
 }
 
-func (l *publishChannel) enableConfirms(unconfirmed int) error {
+func (l *publishChannel) enableConfirms() error {
 	l.closed = l.ch.NotifyClose(make(chan *amqp.Error, 1))
-	l.returns = l.ch.NotifyReturn(make(chan amqp.Return, unconfirmed))
+	l.returns = l.ch.NotifyReturn(make(chan amqp.Return, maxUnconfirmed))
 	return l.ch.Confirm(false)
 }
 
@@ -32,7 +32,7 @@ func (l *publishChannel) renew() {
 		ch, err := l.conn.Channel()
 		if err == nil {
 			l.ch = ch
-			err = l.enableConfirms(cap(l.returns))
+			err = l.enableConfirms()
 		}
 		if err != nil {
 			l.abort()
@@ -112,7 +112,17 @@ func (p *channelPool) acquire(ctx context.Context) (*publishChannel, error) {
 		}
 		p.discard(o)
 	}
-	return p.dialer.openPublishChannel(ctx, maxUnconfirmed)
+	return p.open(ctx)
+}
+
+func (p *channelPool) open(ctx context.Context) (*publishChannel, error) {
+	o := &publishChannel{}
+	_, err := p.dialer.connect(ctx, func(l *connection) error {
+		o.connection = l
+		l.watchAlarms()
+		return o.enableConfirms()
+	})
+	return o, err
 }
 
 func (p *channelPool) takeIdle() (o *publishChannel) {
@@ -135,4 +145,13 @@ func (p *channelPool) release(o *publishChannel) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.idle = append(p.idle, o)
+}
+
+// close closes the idle channels.
+func (p *channelPool) close() {
+	var all sync.WaitGroup
+	for o := p.takeIdle(); o != nil; o = p.takeIdle() {
+		all.Go(func() { o.close(p.dialer.config.CloseTimeout) })
+	}
+	all.Wait()
 }

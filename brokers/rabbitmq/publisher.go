@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -121,10 +120,6 @@ func (p *Publisher) routingKey(m *consumer.Message) (key string, err error) {
 
 // Close closes the idle connections. A later Publish reconnects.
 func (p *Publisher) Close() error {
-	var all sync.WaitGroup
-	for o := p.pool.takeIdle(); o != nil; o = p.pool.takeIdle() {
-		all.Go(func() { o.close(p.pool.dialer.config.CloseTimeout) })
-	}
-	all.Wait()
+	p.pool.close()
 	return nil
 }

@@ -51,7 +51,7 @@ func (s *Source) mustStayUnsubscribed(w *sourcelink.Wait, st *stream, declared a
 func (s *stream) holdsCountedRedelivery() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for d := s.first; d != nil; d = d.next {
+	for _, d := range s.held {
 		if count, _ := integer(d.raw.Headers[headerDeliveryCount]); d.raw.Redelivered && count > 0 {
 			return true
 		}

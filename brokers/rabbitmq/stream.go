@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math"
 	"runtime/debug"
 	"strconv"
 	"sync"
@@ -15,8 +16,8 @@ import (
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
-// stream implements consumer.Stream for one connection. It keeps the unsettled deliveries, usually at
-// most Config.Prefetch, in a linked list ordered by tag.
+// stream implements consumer.Stream for one connection. The tags of its deliveries are consecutive,
+// and begin at 1.
 type stream struct {
 	name     string
 	position string // prefix of Message.Position
@@ -35,17 +36,15 @@ type stream struct {
 	canceled chan struct{}   // closed once the consumer is canceled; see Source.returnUnread
 	commands commandLog
 
-	mu          sync.Mutex
-	first, last *delivery // not settled, by ascending tag
-	unread      *delivery // the first one that Next has not returned
-	ackGaps     int       // unsettled deliveries with a tag below highest
-	highest     uint64    // the highest tag that is settled
-	pending     pendingAcks
-	closing     bool      // Ack is rejected
-	firstAt     time.Time // of the first delivery
-
-	lastTag uint64               // of the last delivery that entered the list
-	early   map[uint64]*delivery // see pushInOrder
+	mu      sync.Mutex
+	held    map[uint64]*delivery // the unsettled deliveries by tag, usually at most Config.Prefetch
+	taken   uint64               // Next has returned the tags up to this one
+	covered uint64               // the tags up to this one are settled, so one acknowledgement can cover them
+	highest uint64               // the highest tag that is settled
+	ackGaps int                  // unsettled deliveries with a tag below highest
+	pending pendingAcks
+	closing bool      // Ack is rejected
+	firstAt time.Time // of the first delivery
 }
 
 func newStream(c Config, ch *amqp.Channel) *stream {
@@ -57,6 +56,7 @@ func newStream(c Config, ch *amqp.Channel) *stream {
 		ch:       ch,
 		key:      c.Key,
 		monitor:  deliveryLimitMonitor{limit: noDeliveryLimit},
+		held:     map[uint64]*delivery{},
 		notEmpty: make(chan struct{}, 1),
 		ended:    make(chan struct{}),
 		flushNow: make(chan struct{}, 1),
@@ -66,7 +66,7 @@ func newStream(c Config, ch *amqp.Channel) *stream {
 	}
 }
 
-// receive moves deliveries from the client's channel to the list. That channel is unbuffered, so
+// receive moves deliveries from the client's channel to s.held. That channel is unbuffered, so
 // reading it directly in Next would produce batches of one.
 func (s *stream) receive(deliveries <-chan amqp.Delivery) {
 	for raw := range deliveries {
@@ -78,7 +78,7 @@ func (s *stream) receive(deliveries <-chan amqp.Delivery) {
 			s.firstAt = time.Now()
 		}
 		s.monitor.observe(&d.raw)
-		s.pushInOrder(d)
+		s.held[raw.DeliveryTag] = d
 		s.mu.Unlock()
 		syncutil.Signal(s.notEmpty)
 	}
@@ -130,12 +130,14 @@ func (s *stream) keyOf(d *amqp.Delivery) (key []byte, err error) {
 	return s.key(d), nil
 }
 
-func (s *stream) takeUnread(n int) []*delivery {
+// takeUnread stops at a tag that has not arrived. The deliveries of several consumers can overtake
+// each other in the client, and a cumulative acknowledgement must never cover a missing one.
+func (s *stream) takeUnread(n int) (ds []*delivery) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var ds []*delivery
-	for ; s.unread != nil && len(ds) < n; s.unread = s.unread.next {
-		ds = append(ds, s.unread)
+	for len(ds) < n && s.held[s.taken+1] != nil {
+		s.taken++
+		ds = append(ds, s.held[s.taken])
 	}
 	return ds
 }
@@ -146,24 +148,8 @@ func (s *stream) end() { close(s.ended) }
 // requeueUnread requeues the messages that Next has not returned, without waiting for serve. Call
 // it after end, and after receive has returned.
 func (s *stream) requeueUnread() {
-	s.mu.Lock()
-	d := s.unread
-	s.unread = nil
-	if d != nil { // unread deliveries form the tail of the list
-		s.truncate(d)
-	}
-	s.mu.Unlock()
-	for ; d != nil; d, d.next = d.next, nil {
-		if err := requeue(s.ch, d.raw.DeliveryTag); err != nil {
-			return // the channel is closed, which requeues everything
-		}
-		s.commands.add(1)
-	}
+	_ = s.settleAll(context.Background(), s.take(math.MaxInt), true) // it fails if the channel is closed, which requeues everything
 }
-
-// requeue returns one delivery to the queue. It uses nack and not reject, because since
-// RabbitMQ 4.3 a nack does not count against the delivery limit.
-func requeue(ch *amqp.Channel, tag uint64) error { return ch.Nack(tag, false, true) }
 
 // message converts d as described at NewMessage.
 func (s *stream) message(d *amqp.Delivery) consumer.Message {

@@ -103,15 +103,14 @@ func (s *stream) enqueue(ms []*consumer.Message, release bool) (*flush, error) {
 	u := &s.pending
 	now := time.Now()
 	for _, m := range ms {
-		switch d := deliveryOf(m); {
-		case d.settled:
-			continue
+		switch tag := deliveryOf(m).raw.DeliveryTag; {
+		case s.held[tag] == nil: // already settled
 		case release:
-			u.released = append(u.released, d.raw.DeliveryTag)
-			s.settle(d)
+			u.released = append(u.released, tag)
+			s.settle(tag)
 		default:
-			u.acks = append(u.acks, ack{d.raw.DeliveryTag, now})
-			s.settle(d)
+			u.acks = append(u.acks, ack{tag, now})
+			s.settle(tag)
 		}
 	}
 	if len(u.released) == 0 && !s.shouldFlush() {
@@ -124,12 +123,26 @@ func (s *stream) enqueue(ms []*consumer.Message, release bool) (*flush, error) {
 	return u.flush, nil
 }
 
+// settle removes a delivery from s.held. The caller holds s.mu.
+func (s *stream) settle(tag uint64) {
+	delete(s.held, tag)
+	for s.covered < s.taken && s.held[s.covered+1] == nil {
+		s.covered++
+	}
+	if tag < s.highest {
+		s.ackGaps--
+		return
+	}
+	s.ackGaps += int(tag - s.highest - 1)
+	s.highest = tag
+}
+
 // shouldFlush reports whether pending acknowledgements should be written now. The caller holds s.mu.
 func (s *stream) shouldFlush() bool {
 	switch {
 	case len(s.pending.acks) == 0:
 		return false
-	case s.first == nil: // nothing is in progress, so waiting would not grow the batch
+	case len(s.held) == 0: // nothing is in progress, so waiting would not grow the batch
 		return true
 	}
 	return s.acksToFlush() > 0 || s.coveredAcks() > s.prefetch/flushDivisor
@@ -139,15 +152,11 @@ func (s *stream) shouldFlush() bool {
 // message that is not settled. The caller holds s.mu.
 func (s *stream) coveredAcks() (n int) {
 	for _, a := range s.pending.acks {
-		if s.covered(a.tag) {
+		if a.tag <= s.covered {
 			n++
 		}
 	}
 	return n
-}
-
-func (s *stream) covered(tag uint64) bool {
-	return s.first == nil || tag < s.first.raw.DeliveryTag
 }
 
 // close makes later Ack calls fail, and stops writeAcks.
@@ -204,7 +213,7 @@ func (s *stream) takePending(longest time.Duration) ackBatch {
 	u.flush = nil
 	waiting := u.acks[:0]
 	for _, a := range u.acks {
-		if s.covered(a.tag) {
+		if a.tag <= s.covered {
 			w.upTo = max(w.upTo, a.tag)
 			w.count++
 		} else {
@@ -224,7 +233,8 @@ func (s *stream) takePending(longest time.Duration) ackBatch {
 // write requeues released messages first, so that the cumulative acknowledgement excludes them.
 func (w *ackBatch) write(s *stream) error {
 	for _, tag := range w.released {
-		if err := requeue(s.ch, tag); err != nil {
+		// Since RabbitMQ 4.3 a nack, unlike a reject, does not count against the delivery limit.
+		if err := s.ch.Nack(tag, false, true); err != nil {
 			return notWritten(err)
 		}
 	}

@@ -100,28 +100,8 @@ func (a *lookAhead) cancel() {
 func (s *stream) holdings() (held, bytes int, unread bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for d := s.first; d != nil; d = d.next {
-		held++
+	for _, d := range s.held {
 		bytes += len(d.raw.Body)
 	}
-	return held, bytes, s.unread != nil
-}
-
-// pushInOrder appends d once all earlier deliveries of the channel have arrived. Those of several
-// consumers can overtake each other in the client, and a cumulative acknowledgement must never
-// cover a delivery that the list lacks. The caller holds s.mu.
-func (s *stream) pushInOrder(d *delivery) {
-	if d.raw.DeliveryTag != s.lastTag+1 {
-		if s.early == nil {
-			s.early = map[uint64]*delivery{}
-		}
-		s.early[d.raw.DeliveryTag] = d
-		return
-	}
-	for d != nil {
-		s.push(d)
-		s.lastTag++
-		d = s.early[s.lastTag+1]
-		delete(s.early, s.lastTag+1)
-	}
+	return len(s.held), bytes, s.held[s.taken+1] != nil
 }

@@ -20,7 +20,7 @@ var rabbitmqMutants = []mutant{
 	{"a dead letter that was returned counts as published", "brokers/rabbitmq/publish_channel.go",
 		"		if !ok { // closed with the channel\n", "		if r.ReplyCode > 0 || !ok {\n", "./brokers/rabbitmq", "DeadLetter"},
 	{"multiple covers what is not settled", "brokers/rabbitmq/stream_ack.go",
-		"	return s.first == nil || tag < s.first.raw.DeliveryTag\n", "	return true\n", "./brokers/rabbitmq", "Contract|Ack"},
+		" && s.held[s.covered+1] == nil {", " {", "./brokers/rabbitmq", "Contract|Ack"},
 	{"an acknowledgement above a gap waits for ever", "brokers/rabbitmq/stream_ack.go",
 		"		case <-late.C:\n			s.write(ackDelay)\n", "		case <-late.C:\n			s.write(time.Hour)\n", "./brokers/rabbitmq", "Acks"},
 	{"nothing warns of the delivery limit", "brokers/rabbitmq/stream.go",
