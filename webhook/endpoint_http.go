@@ -130,7 +130,7 @@ func (e *Endpoint) store(r *http.Request, d Delivery, body []byte) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), e.cfg.StoreTimeout)
 	defer cancel()
-	m.Key = e.key(ctx, m)
+	m.Key = derive(ctx, e.log, e.cfg.Key, m, "webhook.Config.Key panicked: the delivery is stored without a key")
 	e.setOperation(ctx, m)
 	if err := e.queue.store(ctx, m, hash[:16]); err != nil {
 		return fmt.Errorf("delivery %q: %w", m.ID, e.explain(err, pgtx.WebhookReceiverGrants))
@@ -154,16 +154,18 @@ func (d Delivery) messageID(contentHash [sha256.Size]byte) string {
 	return id
 }
 
-func (e *Endpoint) key(ctx context.Context, m *consumer.Message) []byte {
-	if e.cfg.Key == nil {
-		return nil
+// derive returns the result of a function in Config for m. If f is nil or panics, that is the zero
+// value. A panic is logged with the text onPanic.
+func derive[T any](ctx context.Context, log *slog.Logger, f func(*consumer.Message) T, m *consumer.Message, onPanic string) (result T) {
+	if f == nil {
+		return result
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			e.log.ErrorContext(ctx, "webhook.Config.Key panicked: the delivery is stored without a key", "messaging.message.id", m.ID, "error", p)
+			log.ErrorContext(ctx, onPanic, "messaging.message.id", m.ID, "error", p)
 		}
 	}()
-	return e.cfg.Key(m)
+	return f(m)
 }
 
 // storedHeaders returns the headers with lowercase names, sorted. It omits credentials, which would

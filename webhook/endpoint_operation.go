@@ -32,7 +32,8 @@ func (e *Endpoint) setOperation(ctx context.Context, m *consumer.Message) {
 	if len(own) > 0 {
 		remove("tracestate", "baggage")
 	}
-	if id, ok := origin.Parse(e.operation(ctx, m)); ok {
+	continued := derive(ctx, e.log, e.cfg.Operation, m, "webhook.Config.Operation panicked: the delivery starts a new operation")
+	if id, ok := origin.Parse(continued); ok {
 		own = append(own, [2]string{origin.Header, id})
 	}
 	remove(origin.Header)
@@ -40,16 +41,4 @@ func (e *Endpoint) setOperation(ctx context.Context, m *consumer.Message) {
 		remove(h[0])
 		m.Headers = append(m.Headers, consumer.Header{Key: h[0], Value: []byte(h[1])})
 	}
-}
-
-func (e *Endpoint) operation(ctx context.Context, m *consumer.Message) string {
-	if e.cfg.Operation == nil {
-		return ""
-	}
-	defer func() {
-		if p := recover(); p != nil {
-			e.log.ErrorContext(ctx, "webhook.Config.Operation panicked: the delivery starts a new operation", "messaging.message.id", m.ID, "error", p)
-		}
-	}()
-	return e.cfg.Operation(m)
 }

@@ -21,13 +21,7 @@ const (
 
 // lease is a period of exclusive access to a queue. It moves deliveries from the table to a stream.
 type lease struct {
-	cfg    Config
-	queue  *queue
-	order  *sequence.Monitor
-	wake   chan struct{}
-	report func(context.Context, error) // sets the health of the source
-
-	releaseWithin time.Duration
+	*Endpoint
 
 	owner       string
 	stream      *stream
@@ -36,7 +30,6 @@ type lease struct {
 	lost        error
 	outOfOrder  error // why fetching is suspended, or nil
 
-	perKey        int  // see fairQueue
 	keyed         bool // a delivery with a key has been fetched
 	backlog       bool // the last fetch did not reach the end of the queue
 	nextLookAhead time.Time
@@ -46,7 +39,7 @@ type lease struct {
 func (l *lease) serve(ctx context.Context, serve func(context.Context, consumer.Stream) error) (err error) {
 	live, stop := context.WithCancel(ctx)
 	defer stop()
-	l.stream = newStream(l.cfg, l.perKey, live.Done(), l.wake)
+	l.stream = newStream(l.cfg, int(l.perKey.Load()), live.Done(), l.wake)
 	serving, served := context.WithCancel(context.WithoutCancel(ctx))
 	work, cancel := syncutil.WithGracePeriod(serving, l.releaseWithin)
 	defer cancel()

@@ -156,7 +156,7 @@ func (*Publisher) System() string { return "webhook" }
 func (p *Publisher) Publish(ctx context.Context, ms []*consumer.Message) []error {
 	results := slices.Repeat([]error{brokers.ErrNotSent}, len(ms))
 	slots := make(chan struct{}, p.cfg.Concurrency)
-	c := &publishCall{cfg: &p.cfg, client: p.client, failures: p.failures, lookups: p.lookups}
+	c := &publishCall{Publisher: p}
 	// A request that the deadline interrupts would reach its receiver twice.
 	deadline, hasDeadline := ctx.Deadline()
 	lastStart := deadline.Add(-min(p.cfg.Timeout, time.Until(deadline)/2))
@@ -216,10 +216,7 @@ func lanes(ms []*consumer.Message) [][]int {
 
 // publishCall is the state of one call of Publish.
 type publishCall struct {
-	cfg          *PublisherConfig
-	client       *http.Client
-	failures     *failureTracker
-	lookups      chan struct{}
+	*Publisher
 	tooLate      chan struct{} // closed once an event that had to wait must not be sent; nil without a deadline
 	timedOutURLs sync.Map      // further events for these URLs fail without waiting
 }
