@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/ackafter/ackafter/consumer"
 )
 
@@ -28,10 +30,10 @@ type Broker struct {
 	seed       maphash.Seed
 	queues     []*queue
 	roundRobin atomic.Uint64 // selects the queue for messages without a key
-	pending    atomic.Int64  // published and not acknowledged
 
 	mu      sync.Mutex
-	drained chan struct{} // closed when pending reaches zero; nil without waiters
+	pending int           // published and not acknowledged
+	drained chan struct{} // closed when pending reaches zero; nil while it is zero
 }
 
 // New returns an empty broker with one stream.
@@ -41,7 +43,7 @@ func New() *Broker { return NewWithConfig(Config{}) }
 func NewWithConfig(c Config) *Broker {
 	b := &Broker{seed: maphash.MakeSeed()}
 	for i := range max(c.Streams, 1) {
-		b.queues = append(b.queues, newQueue(i, b.settle))
+		b.queues = append(b.queues, newQueue(i, b.count))
 	}
 	return b
 }
@@ -61,7 +63,7 @@ func (b *Broker) System() string { return "memory" }
 // key go to the same stream; those without are spread evenly. The broker
 // fills in Position, Redelivered, Attempt and Raw when it delivers.
 func (b *Broker) Publish(ms ...*consumer.Message) {
-	b.pending.Add(int64(len(ms)))
+	b.count(len(ms))
 	for _, m := range ms {
 		b.queueOf(m.Key).publish(clone(m))
 	}
@@ -88,15 +90,11 @@ func (b *Broker) Disconnect() {
 // ctx.Err().
 func (b *Broker) Drained(ctx context.Context) error {
 	b.mu.Lock()
-	if b.pending.Load() == 0 {
-		b.mu.Unlock()
-		return nil
-	}
-	if b.drained == nil {
-		b.drained = make(chan struct{})
-	}
 	drained := b.drained
 	b.mu.Unlock()
+	if drained == nil {
+		return nil
+	}
 	select {
 	case <-drained:
 		return nil
@@ -105,14 +103,14 @@ func (b *Broker) Drained(ctx context.Context) error {
 	}
 }
 
-// settle counts n messages as acknowledged.
-func (b *Broker) settle(n int) {
-	if b.pending.Add(int64(-n)) != 0 {
-		return
-	}
+// count adds n, which may be negative, to the pending messages.
+func (b *Broker) count(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.drained != nil && b.pending.Load() == 0 { // a Publish and a new waiter may have come first
+	b.pending += n
+	if b.pending > 0 && b.drained == nil {
+		b.drained = make(chan struct{})
+	} else if b.pending == 0 && b.drained != nil {
 		close(b.drained)
 		b.drained = nil
 	}
@@ -137,19 +135,9 @@ func (b *Broker) Run(ctx context.Context, serve func(context.Context, consumer.S
 	if err := b.Validate(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var wg sync.WaitGroup
-	var failed error
-	var once sync.Once
+	running, ctx := errgroup.WithContext(ctx)
 	for _, q := range b.queues {
-		wg.Go(func() {
-			if err := q.run(ctx, serve); err != nil {
-				once.Do(func() { failed = err })
-				cancel(err)
-			}
-		})
+		running.Go(func() error { return q.run(ctx, serve) })
 	}
-	wg.Wait()
-	return failed
+	return running.Wait()
 }

@@ -12,26 +12,25 @@ import (
 // queue is an ordered log of messages. At most one stream, its owner, reads it at a time.
 type queue struct {
 	name     string
-	prefix   string // of positions
-	settle   func(n int)
+	prefix   string        // of positions
+	count    func(n int)   // Broker.count
 	free     chan struct{} // holds a token while the queue has no owner
 	notEmpty chan struct{} // wakes stream.Next
 
 	mu      sync.Mutex
 	owner   *stream
 	entries []*consumer.Message // as published; nil once acknowledged
-	head    int                 // entries before head are settled and gone
-	base    int64               // the offset of entries[0]
+	base    int64               // the offset of entries[0], the first that is not acknowledged
 	next    int64               // the offset to deliver next
 	seen    int64               // lower offsets are redeliveries
 }
 
-func newQueue(i int, settle func(int)) *queue {
+func newQueue(i int, count func(int)) *queue {
 	name := "memory/" + strconv.Itoa(i)
 	q := &queue{
 		name:     name,
 		prefix:   name + "@",
-		settle:   settle,
+		count:    count,
 		free:     make(chan struct{}, 1),
 		notEmpty: make(chan struct{}, 1),
 	}
@@ -53,7 +52,7 @@ func (q *queue) open(s *stream) {
 	defer q.mu.Unlock()
 	q.owner = s
 	q.seen = max(q.seen, q.next)
-	q.next = q.base + int64(q.head)
+	q.next = q.base
 }
 
 // release ends s, and frees the queue if s still owns it.
@@ -122,34 +121,19 @@ func (q *queue) ack(s *stream, ms []*consumer.Message) bool {
 	}
 	n := 0
 	for _, m := range ms {
-		if i := m.Raw.(*delivery).offset - q.base; i >= int64(q.head) && q.entries[i] != nil {
+		if i := m.Raw.(*delivery).offset - q.base; i >= 0 && q.entries[i] != nil {
 			q.entries[i] = nil
 			n++
 		}
 	}
-	q.trim()
+	for len(q.entries) > 0 && q.entries[0] == nil {
+		q.entries = q.entries[1:]
+		q.base++
+	}
+	q.next = max(q.next, q.base)
 	q.mu.Unlock()
-	if n > 0 {
-		q.settle(n)
-	}
+	q.count(-n)
 	return true
-}
-
-// trim advances head past settled entries. It compacts the slice only once they fill half of it,
-// which keeps the amortized cost constant.
-func (q *queue) trim() {
-	for q.head < len(q.entries) && q.entries[q.head] == nil {
-		q.head++
-	}
-	q.next = max(q.next, q.base+int64(q.head))
-	if q.head < 64 || q.head < len(q.entries)/2 {
-		return
-	}
-	n := copy(q.entries, q.entries[q.head:])
-	clear(q.entries[n:])
-	q.entries = q.entries[:n]
-	q.base += int64(q.head)
-	q.head = 0
 }
 
 // run repeatedly acquires and serves q until ctx is canceled or serve fails.

@@ -58,7 +58,7 @@ var rules = []rule{
 	{"idempotency/echokeys", "idempotency github.com/labstack/echo/v4"},
 	{"idempotency/grpckeys", "idempotency google.golang.org/grpc/... google.golang.org/protobuf/..." + pgx},
 
-	{"brokers brokers/internal/... brokers/memory brokers/push", "brokers consumer"},
+	{"brokers brokers/internal/... brokers/memory brokers/push", "brokers consumer golang.org/x/sync/errgroup"},
 	{"brokers/kafka/...", "brokers brokers/internal/... consumer github.com/twmb/franz-go/pkg/kmsg" + kafkaGo},
 	{"brokers/franz", "brokers brokers/internal/... brokers/kafka brokers/push consumer github.com/twmb/franz-go/... golang.org/x/sync/errgroup"},
 	{"brokers/sqs", "brokers brokers/internal/... brokers/push consumer github.com/aws/... golang.org/x/sync/errgroup"},
