@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,21 +22,8 @@ const failureMemory = 10 * time.Second
 type health struct {
 	log      *slog.Logger
 	patterns []string
-
-	mu       sync.Mutex
-	member   bool
-	failure  error
-	failedAt time.Time
-	series   brokerlog.Series
-}
-
-func (h *health) setMember(member bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.member = member
-	if member {
-		h.failedAt = time.Time{}
-	}
+	member   atomic.Bool
+	problem  brokerlog.Problem
 }
 
 // record records a failure.
@@ -44,17 +31,11 @@ func (h *health) record(err error) {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.failure = explain(err)
-	if time.Since(h.failedAt) > failureMemory {
-		h.series = brokerlog.Series{}
-	}
-	isNews := h.series.Add(remedy(err) != "")
+	failure := explain(err)
+	isNews := h.problem.Record(failure, remedy(err) != "")
 	if isNews {
-		h.log.Warn("a Kafka request failed; retrying", "error", h.failure)
+		h.log.Warn("a Kafka request failed; retrying", "error", failure)
 	}
-	h.failedAt = time.Now()
 }
 
 // OnBrokerConnect implements kgo.HookBrokerConnect. An unreachable seed is harmless by itself.
@@ -65,15 +46,11 @@ func (h *health) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, _ n
 }
 
 func (h *health) err() error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	switch {
-	case time.Since(h.failedAt) <= failureMemory:
-		return h.failure
-	case !h.member && h.patterns != nil:
+	switch failure := h.problem.Err(); {
+	case failure != nil || h.member.Load():
+		return failure
+	case h.patterns != nil:
 		return fmt.Errorf("%w, which requires a topic that matches %q and that the user may describe", errJoining, h.patterns)
-	case !h.member:
-		return errJoining
 	}
-	return nil
+	return errJoining
 }

@@ -131,7 +131,8 @@ func (s *session) groupFailed(err error) {
 
 func (s *session) onAssigned(_ context.Context, _ *kgo.Client, added map[string][]int32) {
 	s.joined.Store(true)
-	s.health.setMember(true)
+	s.health.member.Store(true)
+	s.health.problem.Record(nil, false)
 	s.settings.Logger.Info("partitions assigned", "added", added)
 }
 
@@ -173,7 +174,7 @@ func (s *session) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[stri
 
 // onLost stops all partitions without a commit, because they may have new owners.
 func (s *session) onLost(context.Context, *kgo.Client, map[string][]int32) {
-	s.health.setMember(false)
+	s.health.member.Store(false)
 	lost := s.assigned()
 	stopAll(lost)
 	s.remove(lost)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/brokers"
+	"github.com/ackafter/ackafter/brokers/internal/brokerlog"
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
@@ -33,7 +34,7 @@ func New(c Config) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{settings: settings, health: &health{log: settings.Logger, patterns: settings.patterns}}
+	s := &Source{settings: settings, health: &health{log: settings.Logger, patterns: settings.patterns, problem: brokerlog.Problem{Keep: failureMemory}}}
 	s.push = push.New(push.Config{
 		Loop:                 s.loop,
 		Health:               s.health.err,

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	gpubsub "cloud.google.com/go/pubsub/v2"
@@ -64,20 +63,9 @@ func encode(m *consumer.Message) (*pubsubpb.PubsubMessage, error) {
 	if err := checkName("the topic", "topics", m.Topic); err != nil {
 		return nil, err
 	}
-	attributes := map[string]string{}
-	for _, h := range m.Headers {
-		if earlier, ok := attributes[h.Key]; ok && earlier != string(h.Value) {
-			return nil, fmt.Errorf("pubsub: the header %.80q has several values, but Pub/Sub allows one", h.Key)
-		}
-		attributes[h.Key] = string(h.Value)
-	}
-	attributes[AttributeID] = m.ID
-	if m.Type != "" {
-		attributes[AttributeType] = m.Type
-	}
-	// A republished message keeps its earlier time.
-	if t, err := time.Parse(time.RFC3339Nano, attributes[consumer.HeaderTime]); !m.Time.IsZero() && (err != nil || t.After(m.Time)) {
-		attributes[consumer.HeaderTime] = m.Time.UTC().Format(time.RFC3339Nano)
+	attributes, err := attribute.FromEvent(m, AttributeID, AttributeType)
+	if err != nil {
+		return nil, fmt.Errorf("pubsub: %w, but Pub/Sub allows one", err)
 	}
 	for _, name := range attribute.Optional() {
 		if !isValue(attributes[name]) {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/ackafter/ackafter/brokers"
+	"github.com/ackafter/ackafter/brokers/internal/brokerlog"
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/syncutil"
@@ -43,9 +44,7 @@ type Source struct {
 	capacity    atomic.Int64 // how many messages the runner handles at once
 	subscribed  atomic.Bool  // receiving has worked before
 	active      atomic.Bool  // a message has arrived since the last probe
-
-	mu      sync.Mutex
-	problem error
+	problem     brokerlog.Problem
 }
 
 // New returns a source without contacting Pub/Sub. It fails if cfg is invalid.
@@ -59,7 +58,7 @@ func New(cfg Config) (*Source, error) {
 	if cfg.TrustDeliveryAttempt {
 		redelivery = push.RedeliveryFlagged
 	}
-	s.push = push.New(push.Config{Loop: s.loop, Health: s.lastProblem, SetAsideUnidentified: true, Redelivery: redelivery})
+	s.push = push.New(push.Config{Loop: s.loop, Health: s.problem.Err, SetAsideUnidentified: true, Redelivery: redelivery})
 	return s, nil
 }
 
@@ -230,17 +229,8 @@ func (s *Source) report(err error) {
 	} else {
 		err = fmt.Errorf("pubsub: receive from subscription %s: %w", s.cfg.Subscription, err)
 	}
-	s.mu.Lock()
-	first := s.problem == nil
-	s.problem = err
-	s.mu.Unlock()
-	if err != nil && first {
+	isNews := s.problem.Record(err, !isOutage(err))
+	if isNews {
 		s.cfg.Logger.Warn("pubsub: cannot receive; retrying", "error", err)
 	}
-}
-
-func (s *Source) lastProblem() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.problem
 }

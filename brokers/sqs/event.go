@@ -11,7 +11,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"time"
 	"unicode/utf8"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -46,10 +45,11 @@ func encode(m *consumer.Message, useBase64 bool) (event, error) {
 	if err := checkQueue("the topic", m.Topic); err != nil {
 		return event{}, err
 	}
-	attributes, err := eventAttributes(m)
+	attributes, err := attribute.FromEvent(m, AttributeID, AttributeType)
 	if err != nil {
-		return event{}, err
+		return event{}, fmt.Errorf("sqs: %w, but SQS allows one", err)
 	}
+	delete(attributes, attributeEncoding)
 	var body string
 	switch {
 	case len(m.Body) > 0 && isText(m.Body):
@@ -58,10 +58,10 @@ func encode(m *consumer.Message, useBase64 bool) (event, error) {
 		return event{}, errors.New("sqs: the body is empty or binary, but SQS carries only text; set PublisherConfig.Base64")
 	case len(m.Body) == 0:
 		body = "-"
-		attributes[attributeEncoding] = []byte(encodingEmpty)
+		attributes[attributeEncoding] = encodingEmpty
 	default:
 		body = base64.StdEncoding.EncodeToString(m.Body)
-		attributes[attributeEncoding] = []byte(encodingBase64)
+		attributes[attributeEncoding] = encodingBase64
 	}
 	fitOptional(body, attributes)
 	if len(attributes) > maxAttributes {
@@ -72,7 +72,7 @@ func encode(m *consumer.Message, useBase64 bool) (event, error) {
 	e.entry.MessageBody = &body
 	e.entry.MessageAttributes = map[string]types.MessageAttributeValue{}
 	for name, value := range attributes {
-		a, err := encodeAttribute(name, value)
+		a, err := encodeAttribute(name, []byte(value))
 		if err != nil {
 			return event{}, err
 		}
@@ -90,7 +90,7 @@ func encode(m *consumer.Message, useBase64 bool) (event, error) {
 }
 
 // fitOptional removes optional context that would make SQS reject the message.
-func fitOptional(body string, attributes map[string][]byte) {
+func fitOptional(body string, attributes map[string]string) {
 	for _, name := range attribute.Optional() {
 		if len(attributes[name]) == 0 {
 			delete(attributes, name) // SQS allows no empty value
@@ -100,32 +100,12 @@ func fitOptional(body string, attributes map[string][]byte) {
 }
 
 // size returns the size of a message as SQS counts it.
-func size(body string, attributes map[string][]byte) int {
+func size(body string, attributes map[string]string) int {
 	n := len(body)
 	for name, value := range attributes {
 		n += len(name) + len("String") + len(value) // "Binary" has the same length
 	}
 	return n
-}
-
-func eventAttributes(m *consumer.Message) (map[string][]byte, error) {
-	attributes := map[string][]byte{}
-	for _, h := range m.Headers {
-		if earlier, ok := attributes[h.Key]; ok && !bytes.Equal(earlier, h.Value) {
-			return nil, fmt.Errorf("sqs: the header %.80q has several values, but SQS allows one", h.Key)
-		}
-		attributes[h.Key] = h.Value
-	}
-	delete(attributes, attributeEncoding)
-	attributes[AttributeID] = []byte(m.ID)
-	if m.Type != "" {
-		attributes[AttributeType] = []byte(m.Type)
-	}
-	// A republished message keeps its earlier time.
-	if t, err := time.Parse(time.RFC3339Nano, m.Headers.Get(consumer.HeaderTime)); !m.Time.IsZero() && (err != nil || t.After(m.Time)) {
-		attributes[consumer.HeaderTime] = m.Time.UTC().AppendFormat(nil, time.RFC3339Nano)
-	}
-	return attributes, nil
 }
 
 func encodeAttribute(name string, value []byte) (a types.MessageAttributeValue, err error) {

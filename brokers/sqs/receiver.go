@@ -26,13 +26,10 @@ const (
 
 // receiver polls, extends, deletes and releases the messages of one stream.
 type receiver struct {
-	cfg    Config
+	*Source
 	url    string
 	stream *push.Stream
 	leases *leases
-	report func(error) (fatal error)
-
-	deletes, extensions *actionHealth
 }
 
 // run returns when the stream has ended and its messages are deleted or released.
@@ -195,7 +192,7 @@ func (r *receiver) setVisibility(ctx context.Context, ls []lease, d time.Duratio
 		r.cfg.Logger.Warn("sqs: cannot change the visibility of messages", "error", err)
 	}
 	if len(ls) > 0 && (err == nil || classify(err) == forbidden) { // the next extension may repair any other failure
-		r.extensions.record(err)
+		r.extensions.Record(err, false)
 	}
 }
 
@@ -211,7 +208,7 @@ func (r *receiver) deleteSettled(ctx context.Context) {
 			r.cfg.Logger.Warn("sqs: cannot delete messages; they will return as duplicates", "messages", len(failed), "error", err)
 		}
 		if err == nil || (ctx.Err() == nil && !isStaleHandle(err)) {
-			r.deletes.record(err)
+			r.deletes.Record(err, false)
 		}
 		r.leases.free(len(batch))
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/ackafter/ackafter/brokers"
+	"github.com/ackafter/ackafter/brokers/internal/brokerlog"
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
 )
@@ -30,10 +30,9 @@ type Source struct {
 	capacity atomic.Int64 // how many messages the runner handles at once
 	polled   atomic.Bool  // a poll has succeeded
 
-	deletes, extensions *actionHealth
-
-	mu      sync.Mutex
-	problem error // the result of the last poll
+	// Polls keep succeeding while another action is denied, and the same messages then return until they
+	// expire or become dead letters. So each action has its own problem.
+	polls, deletes, extensions brokerlog.Problem
 }
 
 // New returns a source without contacting SQS. It fails if cfg is invalid.
@@ -42,7 +41,9 @@ func New(cfg Config) (*Source, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := &Source{cfg: cfg, deletes: newActionHealth("DeleteMessage", cfg), extensions: newActionHealth("ChangeMessageVisibility", cfg)}
+	s := &Source{cfg: cfg}
+	s.deletes.Keep = cfg.VisibilityTimeout + time.Minute // the message returns after VisibilityTimeout, and then fails again
+	s.extensions.Keep = s.deletes.Keep
 	s.push = push.New(push.Config{Loop: s.loop, Health: s.lastProblem, SetAsideUnidentified: true, Redelivery: push.RedeliveryFlagged})
 	return s, nil
 }
@@ -151,7 +152,7 @@ func (s *Source) loop(ctx context.Context, src *push.Source) error {
 		if err != nil {
 			return err
 		}
-		r := &receiver{cfg: s.cfg, url: url, stream: stream, leases: newLeases(limit), report: s.report, deletes: s.deletes, extensions: s.extensions}
+		r := &receiver{Source: s, url: url, stream: stream, leases: newLeases(limit)}
 		if err := r.run(ctx); err != nil {
 			return err
 		}
@@ -170,20 +171,27 @@ func (s *Source) report(err error) (fatal error) {
 			return err
 		}
 	}
-	s.mu.Lock()
-	first := s.problem == nil
-	s.problem = err
-	s.mu.Unlock()
-	if err != nil && first {
+	isNews := s.polls.Record(err, classify(err) == forbidden || classify(err) == rejected)
+	if isNews {
 		s.cfg.Logger.Warn("sqs: cannot receive; retrying", "error", err)
 	}
 	return nil
 }
 
 func (s *Source) lastProblem() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return cmp.Or(s.problem, s.deletes.problem(), s.extensions.problem())
+	return cmp.Or(s.polls.Err(), s.explain("DeleteMessage", s.deletes.Err()), s.explain("ChangeMessageVisibility", s.extensions.Err()))
+}
+
+// explain describes the failure, if there is one, of an action on received messages.
+func (s *Source) explain(action string, failure error) error {
+	switch queue := queueName(s.cfg.Queue); {
+	case failure == nil:
+		return nil
+	case classify(failure) == forbidden:
+		return fmt.Errorf("sqs: messages will be received again; allow sqs:%s on queue %s: %w", action, queue, failure)
+	default:
+		return fmt.Errorf("sqs: messages will be received again, because %s failed on queue %s: %w", action, queue, failure)
+	}
 }
 
 func newWaits() *brokers.Waits { return brokers.NewWaits(consumer.Backoff{Max: 5 * time.Second}) }

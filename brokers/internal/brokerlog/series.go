@@ -1,4 +1,4 @@
-// Package brokerlog decides which failures a source logs while it retries.
+// Package brokerlog decides which failures a source logs and reports while it retries.
 package brokerlog
 
 // Series is the consecutive failures of one activity, such as joining a group. The zero value has
