@@ -158,7 +158,8 @@ func (s *retrySession) commitBatch(ctx context.Context, b *retryBatch, done txgu
 			s.rest = append(s.rest, c.remainder())
 		}
 	}
-	if s.mayBatch() && s.mayPipeline(done) && s.request.More() {
+	// After a lease, the connection might prepare the statements of addTake under a role that the handler has set.
+	if !b.leased && s.mayBatch() && s.mayPipeline(done) && s.request.More() {
 		next = s.nextBatch()
 	}
 	var addNext addFunc

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/recovery"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
@@ -188,6 +189,24 @@ func TestRoleWithoutSchemaPrivileges(t *testing.T) {
 		b.setAside(failure(m, 0))
 		_, err := b.withConnections(1).retry(sql(b.SQL("set local role %s_tenant")))
 		require.NoError(t, err)
+	})
+	t.Run("a leased retry in a backlog", func(t *testing.T) {
+		one := b.withConnections(1)
+		for i := range 7 {
+			b.setAside(failure(message(fmt.Sprint("stored", i), "x"), 0))
+		}
+		b.MustExec(t, "update %s.failed_messages set unfinished = 1 where message_id = 'stored4'")
+		for range 4 { // each has a lease, and together they indicate a backlog
+			_, err := one.retry(succeed)
+			require.NoError(t, err)
+		}
+		drain := &recovery.Drain[consumer.Failure]{Limit: 1, More: func() bool { return true }}
+		one.ctx = recovery.WithDrain(b.ctx, drain)
+		for range 3 {
+			f, err := one.retry(sql(b.SQL("set local role %s_tenant")))
+			require.NoError(t, err)
+			require.NotNil(t, f)
+		}
 	})
 }
 
