@@ -40,6 +40,9 @@ const (
 // isWaiting reports whether a message with this reason has not itself failed.
 func (r Reason) isWaiting() bool { return r == ReasonBehind || r == ReasonWaiting }
 
+// requiresOperator reports whether a message with this reason has no retries of its own.
+func (r Reason) requiresOperator() bool { return r != ReasonFailed && !r.isWaiting() }
+
 // Failure describes a message that is set aside.
 type Failure struct {
 	// Message is the delivered message, with the ID under which it is stored. When it is read
@@ -58,8 +61,8 @@ type Failure struct {
 	// RetryIn is the delay until the next attempt. It is negative if the message waits for an
 	// operator or for an earlier message with its key.
 	RetryIn time.Duration
-	// Age is the time since the message was first set aside. RetryDue sets it for Postpone's limit.
-	// It should start again when the reason changes from ReasonBehind to another.
+	// Age is the time since the message was first set aside. RetryDue sets it for Postpone's limit, and
+	// should start it again if the failure that it stores has an Age of zero.
 	Age time.Duration
 	// Properties is broker-specific data as a JSON object, or empty; see RawCodec.
 	// A FailureInbox stores it and returns it from RetryDue.

@@ -159,7 +159,7 @@ type FailureInbox[Tx any] interface {
 	// order in which they were stored, and skip PausedTopics(ctx).
 	//
 	// If the attempt fails, RetryDue rolls back its changes and calls failed with the error that
-	// Process would return. failed may change the Reason, Error, Attempts and RetryIn of f. The
+	// Process would return. failed may change the Reason, Error, Attempts, RetryIn and Age of f. The
 	// message stays locked until the disposition is committed, and RetryDue then returns the same
 	// error. If that commit fails, the error wraps ErrOutage, ErrContention or ErrRefused instead.
 	//

@@ -3,6 +3,7 @@ package consumer
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -46,7 +47,7 @@ func (p *retryPolicy) attribute(a attempt) result {
 		}
 	case resultPossibleOutage:
 		f := trackedFailure(res)
-		attributedBefore := a.stored != nil && a.stored.Error == f.Text && !f.DiskFull
+		attributedBefore := a.stored != nil && strings.HasPrefix(a.stored.Error, f.Text) && !f.DiskFull
 		atFault = attributedBefore || p.tracker.Isolated(&h.pending, f, a.start)
 	}
 	h.repeats++

@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/recovery"
 )
 
 // placeholders returns the replacer for the names in braces in this package's SQL.
@@ -40,8 +39,7 @@ func placeholders(cfg Config) *strings.Replacer {
 		"{lock of k}", lockOf("k"),
 		"{lock of message_key}", lockOf("message_key"),
 		"{lock of $2}", lockOf("$2::bytea"),
-		"{max key locks}", strconv.Itoa(maxKeyLocks),
-		"{dependency prefix}", pgtext.Literal(recovery.DependencyPrefix))
+		"{max key locks}", strconv.Itoa(maxKeyLocks))
 }
 
 // statements has the SQL of every transaction with its placeholders replaced. Inbox.expand replaces them in the rest.

@@ -80,11 +80,13 @@ const countSQL = `select count(*) from (
 	(select from {failed} where subscriber_id = $1::text and reason = 'behind' limit 1000000)) waiting`
 
 // blockedSQL returns the heads with the most rows behind them, for recovery.BlockedKey. It leaves out a
-// head that will be retried, unless that has blocked its key for a minute.
+// head that will be retried, unless a row has waited behind it for a minute.
 const blockedSQL = `select message_id, reason, left(error, 1000), waiting, count(*) over ()
-from (select key, count(*) as waiting from (` + behindRows + ` limit 100000) behind group by key) keys,
-	lateral (select message_id, reason, error, failed_at, next_attempt_at from {failed}
+from (select sha256(message_key) as key, count(*) as waiting, min(failed_at) as since
+		from (select message_key, failed_at from {failed} where subscriber_id = $1::text and reason = 'behind' limit 100000) behind
+		group by key) keys,
+	lateral (select message_id, reason, error, next_attempt_at from {failed}
 		where subscriber_id = $1::text and sha256(message_key) = key and message_key is not null
 		order by sequence limit 1) head
-where reason <> 'behind' and (next_attempt_at is null or failed_at < now() - interval '1 minute')
+where reason <> 'behind' and (next_attempt_at is null or since < now() - interval '1 minute')
 order by waiting desc, message_id limit 10`

@@ -159,14 +159,12 @@ const lockSQL = `select ` + messageColumns + `,
 from {failed} f where ` + inIDRange + `
 order by message_id for update`
 
-// storeSQL ends a lease with the reason $3, the error $4, the attempts $5 and the delay $6. When a
-// message has only waited so far, and now leaves that state, its age starts again.
+// storeSQL ends a lease with the reason $3, the error $4, the attempts $5 and the delay $6. If $7 is true,
+// the message's age starts again.
 const storeSQL = `update {failed}
 set reason = $3::text, error = $4::text, attempts = $5::int, unfinished = 0,
 	next_attempt_at = now() + $6::interval, last_failed_at = now(),
-	failed_at = case when (reason = 'behind' and $3::text <> 'behind')
-		or (attempts = 0 and starts_with(error, {dependency prefix}) and not starts_with($4::text, {dependency prefix}))
-		then now() else failed_at end
+	failed_at = case when $7::bool then now() else failed_at end
 where {the row}`
 
 // These statements are about the row $2.

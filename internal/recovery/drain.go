@@ -58,7 +58,7 @@ const (
 	// DependencyPrefix begins the error of a message that waits for a dependency
 	// that its handler reports as unavailable.
 	DependencyPrefix = "waiting for a dependency: "
-	// Identified is the error of an unidentified message that is due because a runner has found its ID.
+	// Identified ends the error of an unidentified message that is retried because a runner has found its ID.
 	Identified = "a corrected Config.MessageID finds the ID of this message"
 )
 

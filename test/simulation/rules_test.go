@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/recovery"
 )
 
 var (
@@ -73,6 +74,64 @@ func TestKeysResumeSoonAfterALongFault(t *testing.T) {
 		time.Sleep(3*time.Minute + 5*time.Second)
 		require.Zero(w.t, w.waiting(w.sent), w.describe())
 	})
+}
+
+// The message has waited for longer than its whole schedule before it begins to fail.
+func TestKeysResumeSoonAfterAnEarlierWait(t *testing.T) {
+	t.Parallel()
+	for name, wait := range map[string]func(*consumer.Message) error{
+		"for an operator": func(*consumer.Message) error { return errBug },
+		"for a dependency": func(m *consumer.Message) error {
+			return map[bool]error{true: errFailed, false: errUnavailable}[m.Attempt <= 3]
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				w.cfg.RetryLater = []time.Duration{time.Minute, 10 * time.Minute}
+				w.behave(func(_ int, m *consumer.Message) error { return wait(m) })
+				w.start()
+				w.publish("k")
+				time.Sleep(12 * time.Minute)
+				w.behave(always(errFailed))
+				w.retry("true")
+				time.Sleep(90 * time.Second)
+				w.behave(nil)
+				time.Sleep(65 * time.Second)
+				require.Zero(w.t, w.waiting(w.sent), w.describe())
+			})
+		})
+	}
+}
+
+// A provider that becomes unavailable also causes other errors, such as a reset connection.
+func TestPostponeLimitExcludesAnOutageWithAFailedAttempt(t *testing.T) {
+	t.Parallel()
+	for name, failsAfter := range map[string]time.Duration{"before the wait": 0, "during the wait": 10 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				w.start()
+				w.behave(func(n int, m *consumer.Message) error {
+					switch {
+					case n > 1:
+						return nil
+					case m.Attempt == 1 && time.Since(m.Time) >= failsAfter:
+						return errFailed
+					}
+					return errUnavailable
+				})
+				w.publish("k")
+				w.flow(2*time.Minute, 5*time.Second, "other")
+				require.Equal(w.t, 1, w.count("failed_messages where starts_with(error, $1)", recovery.DependencyPrefix), "status looks for that")
+				var runs atomic.Int64
+				w.behave(func(int, *consumer.Message) error {
+					if runs.Add(1) < 4 {
+						return consumer.Postpone(5*time.Second, 30*time.Second, errFailed)
+					}
+					return nil
+				})
+			})
+		})
+	}
 }
 
 func TestPostponeLimitExcludesOtherWaits(t *testing.T) {
@@ -268,5 +327,26 @@ func TestCorrectedMessageIDReleasesItsKeys(t *testing.T) {
 		old.stop()
 		w.flow(time.Minute, 5*time.Second, "a", "b")
 		require.Zero(w.t, w.waiting(w.sent), w.describe())
+	})
+}
+
+// Under its generated ID, the first copy would not make the second one a duplicate.
+func TestWrongMessageIDLeavesAFailedRetryToTheCorrectedOne(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.cfg.MessageID = consumer.HeaderID("missing")
+		w.start()
+		w.publish("k")
+		w.broker.Publish(&consumer.Message{ID: "1", Key: []byte("k"), Body: []byte("1"), Time: time.Now()})
+		time.Sleep(time.Second)
+
+		w.cfg.MessageID = nil
+		w.behave(always(errFailed))
+		corrected := w.start()
+		time.Sleep(20 * time.Second)
+		corrected.stop()
+		w.behave(nil)
+		time.Sleep(2 * time.Minute)
+		require.Equal(w.t, 1, w.waiting(w.sent), "the wrong deployment retries nothing")
+		w.start()
 	})
 }
