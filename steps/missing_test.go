@@ -27,14 +27,14 @@ func TestUndoWithoutARow(t *testing.T) {
 		run("refunds a call that Lookup finds, with "+name+" keys", func(o *order) {
 			o.NoError(o.do(charges, option))
 			o.deleteStep()
-			o.NoError(o.undo(nil, o.findsCalls(), option))
+			o.NoError(o.undo(nil, o.findsCalls(), findsRefund(false, nil), option))
 			o.requireState("undone", 1, 1)
 		})
 	}
 	run("does not assume that the deleted row had no refund", func(o *order) {
 		o.NoError(o.do(charges))
 		o.deleteStep()
-		o.ErrorIs(o.undo(nil, o.findsCalls(), steps.WithoutKeys()), steps.ErrUncertain)
+		o.ErrorIs(o.undo(nil, o.findsCalls()), steps.ErrUncertain, "the provider may have forgotten the key of that refund")
 		o.NoError(o.undo(nil, o.findsCalls(), findsRefund(true, nil)))
 		o.requireState("undone", 1, 0)
 	})
