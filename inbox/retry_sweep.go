@@ -123,7 +123,7 @@ func (s *retrySession) scan(ctx context.Context, w *sweeper) error {
 }
 
 // retryIdentified makes the unidentified messages due whose ID the runner now finds, and reports whether
-// there were any. Each process asks about each message once.
+// there were any. A process does not keep asking about the others.
 func (s *retrySession) retryIdentified(ctx context.Context, w *sweeper) (bool, error) {
 	var ids []string
 	lastAt, lastID := w.unidentifiedAt, w.lastUnidentifiedID
@@ -141,7 +141,7 @@ func (s *retrySession) retryIdentified(ctx context.Context, w *sweeper) (bool, e
 	if err == nil && len(ids) > 0 {
 		_, err = s.conn.Pooled.Exec(ctx, s.in.expand(identifiedSQL), s.subscriber, ids, recovery.Identified)
 	}
-	if err == nil {
+	if err == nil && len(ids) == 0 { // otherwise the commit may still fail
 		w.unidentifiedAt, w.lastUnidentifiedID = lastAt, lastID
 	}
 	return len(ids) > 0, err

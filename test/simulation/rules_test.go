@@ -350,3 +350,20 @@ func TestWrongMessageIDLeavesAFailedRetryToTheCorrectedOne(t *testing.T) {
 		w.start()
 	})
 }
+
+func TestCorrectedMessageIDReleasesItsKeysAfterAFailedCommit(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.cfg.MessageID = consumer.HeaderID("missing")
+		w.start()
+		w.flow(2*time.Second, time.Second, "k")
+		w.stop()
+		_, err := w.admin.Exec(w.t.Context(), `create sequence commits;
+			create function fail_once() returns trigger language plpgsql as
+				'begin if nextval(''commits'') = 1 then raise deadlock_detected; end if; return null; end';
+			create constraint trigger fail_once after update on failed_messages initially deferred
+				for each row execute function fail_once()`)
+		require.NoError(w.t, err)
+		w.cfg.MessageID = nil
+		w.start()
+	})
+}
