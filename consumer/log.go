@@ -187,11 +187,6 @@ func messageAttrs(m *Message) []slog.Attr {
 	}
 }
 
-func (l messageLog) overtook(ctx context.Context, m *Message, earlierID string) {
-	l.LogAttrs(ctx, slog.LevelWarn, "message overtook an earlier one with its key that was set aside; set Config.KeepOrder if order matters",
-		append(messageAttrs(m), slog.String("ackafter.overtaken_id", earlierID))...)
-}
-
 // logThrottle limits a recurring warning to one line a minute.
 type logThrottle struct {
 	last atomic.Int64 // Unix seconds

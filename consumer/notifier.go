@@ -31,12 +31,15 @@ func (s *observerSpan) handlerReturned() {
 }
 
 func (n *notifier) observe(ctx context.Context, call func()) {
-	defer func() {
-		if v := recover(); v != nil {
-			n.log.warn(ctx, "Config.Observer panicked", &PanicError{Value: v, Stack: debug.Stack()})
-		}
-	}()
+	defer n.logPanic(ctx, "Config.Observer")
 	call()
+}
+
+// logPanic must be deferred directly.
+func (n *notifier) logPanic(ctx context.Context, field string) {
+	if v := recover(); v != nil {
+		n.log.warn(ctx, field+" panicked", &PanicError{Value: v, Stack: debug.Stack()})
+	}
 }
 
 // begin starts span, and returns the context for the handler.
@@ -132,11 +135,7 @@ func (n *notifier) finalFailure(ctx context.Context, f Failure) {
 	if n.onSetAside == nil || !f.ForGood() {
 		return
 	}
-	defer func() {
-		if v := recover(); v != nil {
-			n.log.warn(ctx, "Config.OnSetAside panicked", &PanicError{Value: v})
-		}
-	}()
+	defer n.logPanic(ctx, "Config.OnSetAside")
 	ctx, cancel := context.WithTimeout(ctx, n.timeout)
 	defer cancel()
 	defer n.calls.Track("Config.OnSetAside", *f.Message)()

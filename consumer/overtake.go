@@ -1,77 +1,54 @@
 package consumer
 
 import (
-	"hash/maphash"
-	"sync/atomic"
+	"context"
+	"log/slog"
 	"time"
 )
 
-// overtakeDetector notices when a message is processed while an earlier one with its key
-// is in failed_messages, which can happen unless Config.KeepOrder is set.
-//
-// It only feeds a warning, so it trades completeness for speed: it is a lock-free cache
-// of the messages that this runner set aside, and colliding keys evict each other.
-// A nil detector detects nothing.
+// overtakeDetector warns when a message is processed while an earlier one with its key is in
+// failed_messages, which can happen unless Config.KeepOrder is set. It knows only the latest messages
+// that this runner has set aside. It is safe for concurrent use.
 type overtakeDetector struct {
-	seed    maphash.Seed
-	slack   time.Duration // how long after its due time a message is assumed to be still stored
-	slots   [1024]atomic.Pointer[setAsideKey]
-	warning logThrottle
+	keepOrder bool
+	slack     time.Duration             // how long after its due time a message is assumed to be still stored
+	stored    remembered[storedMessage] // by key
+	warning   logThrottle
 }
 
-type setAsideKey struct {
-	key, id string
+type storedMessage struct {
+	id      string
 	expires time.Time // when another process may have retried the message; zero for never
-}
-
-func newOvertakeDetector[Tx any](cfg *Config[Tx]) *overtakeDetector {
-	if cfg.KeepOrder {
-		return nil
-	}
-	return &overtakeDetector{seed: maphash.MakeSeed(), slack: 2 * cfg.RetryPoll}
-}
-
-func (d *overtakeDetector) slot(key []byte) *atomic.Pointer[setAsideKey] {
-	return &d.slots[maphash.Bytes(d.seed, key)%uint64(len(d.slots))]
 }
 
 // add records a message that was stored in failed_messages. It ignores a postponed
 // message, whose handler asked for later ones to go first.
 func (d *overtakeDetector) add(f Failure) {
-	if d == nil || len(f.Message.Key) == 0 || f.Reason == ReasonWaiting {
+	if d.keepOrder || len(f.Message.Key) == 0 || f.Reason == ReasonWaiting {
 		return
 	}
-	entry := &setAsideKey{key: string(f.Message.Key), id: f.Message.ID}
+	entry := storedMessage{id: f.Message.ID}
 	if f.RetryIn >= 0 {
 		entry.expires = time.Now().Add(f.RetryIn).Add(d.slack)
 	}
-	d.slot(f.Message.Key).Store(entry)
+	d.stored.put(string(f.Message.Key), entry)
 }
 
-// processed records that m took effect, and returns the ID of the message that it
-// overtook, or "". Each call of add is reported at most once.
-func (d *overtakeDetector) processed(m *Message) (overtaken string) {
-	if d == nil || len(m.Key) == 0 {
-		return ""
+// processed logs the message that m has overtaken, if any. Each call of add is reported at most once.
+func (d *overtakeDetector) processed(ctx context.Context, log messageLog, m *Message) {
+	if d.keepOrder || len(m.Key) == 0 {
+		return
 	}
-	slot := d.slot(m.Key)
-	entry := slot.Load()
-	if entry == nil || entry.key != string(m.Key) || !slot.CompareAndSwap(entry, nil) {
-		return ""
+	earlier := d.stored.forget(string(m.Key))
+	if earlier.id != "" && (earlier.expires.IsZero() || !time.Now().After(earlier.expires)) && d.warning.allow() {
+		log.LogAttrs(ctx, slog.LevelWarn, "message overtook an earlier one with its key that was set aside; set Config.KeepOrder if order matters",
+			append(messageAttrs(m), slog.String("ackafter.overtaken_id", earlier.id))...)
 	}
-	if !entry.expires.IsZero() && time.Now().After(entry.expires) {
-		return ""
-	}
-	return entry.id
 }
 
 // remove forgets m, which has left failed_messages.
 func (d *overtakeDetector) remove(m *Message) {
-	if d == nil {
-		return
-	}
-	slot := d.slot(m.Key)
-	if entry := slot.Load(); entry != nil && entry.id == m.ID {
-		slot.CompareAndSwap(entry, nil)
+	if d.stored.get(string(m.Key)).id == m.ID {
+		d.stored.forget(string(m.Key))
 	}
 }

@@ -89,22 +89,12 @@ func (s *pauseSwitch) resume(topics []string) {
 	s.apply()
 }
 
-// setRemote replaces the operator's request, and reports whether that changed what it pauses.
-// It may be called repeatedly with the same request. A zero since means when the pause began here.
-func (s *pauseSwitch) setRemote(r pauseRequest) (changed bool) {
+// setRemote replaces the operator's request. It may be called repeatedly with the same one.
+func (s *pauseSwitch) setRemote(r pauseRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r.topics = slices.Sorted(slices.Values(r.topics))
-	if r.all && r.since.IsZero() {
-		r.since = time.Now()
-		if s.remote.all {
-			r.since = s.remote.since
-		}
-	}
-	changed = r.all != s.remote.all || !slices.Equal(r.topics, s.remote.topics)
 	s.remote = r
 	s.apply()
-	return changed
 }
 
 // onlyRemote reports whether all messages are paused by an operator, and not also by the program.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/ackafter/ackafter/consumer/internal/attribution"
@@ -82,35 +81,4 @@ func trackedFailure(res result) attribution.Failure {
 		DiskFull:   errors.Is(res.err, ErrDiskFull),
 		Dependency: !errors.Is(res.err, ErrPossibleOutage),
 	}
-}
-
-// maxRemembered bounds what a runner remembers about messages that it does not hold. Other
-// processes may have finished them.
-const maxRemembered = 1000
-
-// remembered is a map that forgets everything when it is full. It is safe for concurrent use.
-type remembered[V any] struct {
-	mu     sync.Mutex
-	values map[string]V
-}
-
-func (r *remembered[V]) get(key string) V {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.values[key]
-}
-
-func (r *remembered[V]) put(key string, value V) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.values == nil || len(r.values) > maxRemembered {
-		r.values = map[string]V{}
-	}
-	r.values[key] = value
-}
-
-func (r *remembered[V]) forget(key string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.values, key)
 }

@@ -3,7 +3,6 @@ package consumer
 import (
 	"context"
 	"errors"
-	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -18,7 +17,7 @@ type shardStream struct {
 	split    *splitStream
 	backlog  *shardBacklog
 	shard    string
-	stopping <-chan struct{} // closed when the real stream ends or the shard's runner stops
+	stopping <-chan struct{} // closed when the real stream ends or the shard's runner stops serving it
 
 	mu sync.Mutex
 	// originals maps each copy that the runner holds to the message of the real stream, which
@@ -29,28 +28,15 @@ type shardStream struct {
 func (s *shardStream) Name() string { return s.split.source.Name() + " (shard " + s.shard + ")" }
 
 func (s *shardStream) Next(ctx context.Context, limit int) ([]*Message, error) {
-	for {
-		if ms, err := s.take(limit); len(ms) > 0 || err != nil {
-			return ms, err
-		}
-		select {
-		case <-s.backlog.notEmpty:
-		case <-s.stopping: // take now returns io.EOF
-		case <-ctx.Done():
-			// If the stream has ended too, Stream.Next must return io.EOF and not the context's error.
-			if !syncutil.Closed(s.stopping) {
-				return nil, ctx.Err()
-			}
-		}
-	}
+	return syncutil.Next(ctx, s.stopping, s.backlog.notEmpty, func() []*Message { return s.take(limit) })
 }
 
 // take returns copies of up to limit messages of the backlog, without waiting.
-func (s *shardStream) take(limit int) ([]*Message, error) {
+func (s *shardStream) take(limit int) []*Message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.originals == nil || syncutil.Closed(s.stopping) {
-		return nil, io.EOF
+	if s.originals == nil {
+		return nil
 	}
 	originals := s.split.dequeue(s.backlog, limit)
 	ms := make([]*Message, len(originals))
@@ -60,7 +46,7 @@ func (s *shardStream) take(limit int) ([]*Message, error) {
 		ms[i] = &m
 		s.originals[&m] = original
 	}
-	return ms, nil
+	return ms
 }
 
 func (s *shardStream) Ack(ctx context.Context, ms ...*Message) error {

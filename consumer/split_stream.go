@@ -158,8 +158,10 @@ func (s *splitStream) serveShard(ctx context.Context, shard string, serve func(c
 		}
 	})
 	for err == nil && ctx.Err() == nil {
-		view := &shardStream{split: s, backlog: b, shard: shard, stopping: ctx.Done(), originals: map[*Message]splitMessage{}}
-		err = serve(ctx, view.withReleaser())
+		serving, end := context.WithCancel(ctx)
+		view := &shardStream{split: s, backlog: b, shard: shard, stopping: serving.Done(), originals: map[*Message]splitMessage{}}
+		err = serve(serving, view.withReleaser())
+		end()
 		s.requeue(b, view.close())
 	}
 	return err

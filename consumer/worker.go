@@ -186,7 +186,7 @@ func (w *worker[Tx]) attempt(ctx context.Context, b *batch) result {
 }
 
 // errNoOtherHandler rolls back the claim of confirmCrash.
-var errNoOtherHandler = errors.New("nobody else is handling the message")
+var errNoOtherHandler = errors.New("no other runner is handling the message")
 
 // confirmCrash claims a message and rolls back. This waits for a runner that marked the
 // message and then only lost its stream, which is not a crash.

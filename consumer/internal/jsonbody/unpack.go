@@ -79,7 +79,7 @@ func decompress(r io.Reader, err error) ([]byte, error) {
 	}
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("it is compressed, and damaged or cut short (does the producer close its compressor?): %w", err)
+		return nil, fmt.Errorf("it is compressed, and damaged or truncated (does the producer close its compressor?): %w", err)
 	case len(plain) > maxDecompressed:
 		return nil, errTooLarge
 	}

@@ -1,7 +1,6 @@
 package keyqueue
 
 import (
-	"math"
 	"sync"
 
 	"github.com/ackafter/ackafter/internal/syncutil"
@@ -25,8 +24,7 @@ type Budget struct {
 	waiting map[*account]bool // their producers need bytes that other queues hold
 }
 
-// account is one queue's part of a Budget. A nil account has no limit. Its fields are guarded
-// by the budget's lock.
+// account is one queue's part of a Budget. Its fields are guarded by the budget's lock.
 type account struct {
 	budget   *Budget
 	notFull  chan struct{}
@@ -35,12 +33,12 @@ type account struct {
 	closed   bool
 }
 
-// Join makes q count against b until Close. Call it before any other method.
-func (q *Queue[T]) Join(b *Budget) {
+// open returns the account of a queue whose producer waits on notFull.
+func (b *Budget) open(notFull chan struct{}) *account {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.queues++
-	q.account = &account{budget: b, notFull: q.notFull}
+	return &account{budget: b, notFull: notFull}
 }
 
 // share returns the bytes that are reserved for each queue.
@@ -51,9 +49,6 @@ func (b *Budget) common() int { return b.Bytes - (b.queues-1)*b.share() - b.used
 
 // affordable returns how many more items of the recent size fit, given the number of held ones.
 func (a *account) affordable(held int) int {
-	if a == nil {
-		return math.MaxInt
-	}
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -73,7 +68,7 @@ func (a *account) affordable(held int) int {
 }
 
 func (a *account) add(items, bytes int) {
-	if a == nil || items == 0 {
+	if items == 0 {
 		return
 	}
 	a.budget.mu.Lock()
@@ -83,9 +78,6 @@ func (a *account) add(items, bytes int) {
 }
 
 func (a *account) release(bytes int) {
-	if a == nil {
-		return
-	}
 	a.budget.mu.Lock()
 	defer a.budget.mu.Unlock()
 	a.change(-bytes)
@@ -100,9 +92,6 @@ func (a *account) change(bytes int) {
 }
 
 func (a *account) close() {
-	if a == nil {
-		return
-	}
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -30,11 +30,11 @@ func (q *Queue[T]) refillSize() int {
 	if !q.needsRefill() {
 		return 0
 	}
-	return min(q.free(), q.account.affordable(q.held))
+	return min(q.free(), q.account.affordable(q.held.Len()))
 }
 
 // free returns the number of unused places, which is negative after lent ones were taken back.
-func (q *Queue[T]) free() int { return q.capacity + min(q.lent, MaxLent) - q.held }
+func (q *Queue[T]) free() int { return q.capacity + min(q.lent, MaxLent) - q.held.Len() }
 
 func (q *Queue[T]) needsRefill() bool {
 	return len(q.ready) <= q.capacity/4 || q.free() >= q.capacity/2
@@ -68,12 +68,12 @@ func (q *Queue[T]) Lend(item T) {
 func (q *Queue[T]) Starved() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.held > 0 && q.lent == q.held && q.free() > 0 && q.account.affordable(q.held) > 0
+	return q.lent > 0 && q.lent == q.held.Len() && q.free() > 0 && q.account.affordable(q.held.Len()) > 0
 }
 
 // occupy counts a new item, whose key is set.
 func (q *Queue[T]) occupy(n *Node[T]) {
-	q.held++
+	n.element = q.held.PushBack(n.item)
 	if n.key == nil {
 		return
 	}
@@ -85,7 +85,7 @@ func (q *Queue[T]) occupy(n *Node[T]) {
 
 // vacate undoes occupy and Lend.
 func (q *Queue[T]) vacate(n *Node[T]) {
-	q.held--
+	q.held.Remove(n.element)
 	k := n.key
 	if k == nil {
 		if n.lent {

@@ -7,6 +7,8 @@ package keyqueue
 
 import (
 	"container/heap"
+	"container/list"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -18,11 +20,10 @@ import (
 type Node[T any] struct {
 	item     T
 	seq      uint64
-	priority uint64       // lowest first; equal to seq until MoveToBack
-	key      *keyState[T] // nil without a key
-	lent     bool         // see Queue.Lend
-
-	older, newer *Node[T] // the held items, in the order of Add
+	priority uint64        // lowest first; equal to seq until MoveToBack
+	key      *keyState[T]  // nil without a key
+	lent     bool          // see Queue.Lend
+	element  *list.Element // in Queue.held
 
 	// Bytes counts against the queue's Budget. It must not change while the item is held.
 	Bytes int
@@ -70,11 +71,11 @@ type Queue[T Item[T]] struct {
 	capacity int
 	notFull  chan struct{}
 	notEmpty chan struct{}
-	account  *account // nil without a Budget
+	account  *account
 
 	mu           sync.Mutex
-	held         int
-	lent         int // held items that do not count against capacity
+	held         list.List // of T, in the order of Add
+	lent         int       // held items that do not count against capacity
 	lastProgress time.Time
 	lastPriority uint64
 	ready        minHeap[T]
@@ -84,15 +85,15 @@ type Queue[T Item[T]] struct {
 	suspend      func(T) bool
 	suspended    map[*Node[T]]bool
 	closed       bool
-
-	oldest, newest *Node[T]
 }
 
-// New returns a queue that holds up to capacity items.
-func New[T Item[T]](capacity int) *Queue[T] {
+// New returns a queue that holds up to capacity items. They count against budget until Close.
+func New[T Item[T]](capacity int, budget *Budget) *Queue[T] {
+	notFull := make(chan struct{}, 1)
 	return &Queue[T]{
 		capacity:  capacity,
-		notFull:   make(chan struct{}, 1),
+		account:   budget.open(notFull),
+		notFull:   notFull,
 		notEmpty:  make(chan struct{}, 1),
 		keys:      make(map[string]*keyState[T]),
 		delayed:   make(map[*Node[T]]*time.Timer),
@@ -134,7 +135,6 @@ func (q *Queue[T]) Add(items ...T) {
 			heap.Push(&q.ready, n)
 		}
 		q.occupy(n)
-		q.link(n)
 		bytes += n.Bytes
 	}
 	q.account.add(len(items), bytes)
@@ -221,7 +221,6 @@ func (q *Queue[T]) Done(items ...T) {
 	for _, item := range items {
 		n := item.node()
 		q.vacate(n)
-		q.unlink(n)
 		bytes += n.Bytes
 		delete(q.retrying, n)
 		if n.key != nil {
@@ -344,6 +343,20 @@ func (q *Queue[T]) Close() (unkeyed []T) {
 	return unkeyed
 }
 
+// Held returns the held items in the order in which they were added. The loop runs under the queue's
+// lock, while workers may be using the items.
+func (q *Queue[T]) Held() iter.Seq[T] {
+	return func(yield func(T) bool) {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		for e := q.held.Front(); e != nil; e = e.Next() {
+			if !yield(e.Value.(T)) {
+				return
+			}
+		}
+	}
+}
+
 // Ready returns the number of ready items.
 func (q *Queue[T]) Ready() int {
 	q.mu.Lock()
@@ -362,7 +375,7 @@ func (q *Queue[T]) Blocked(item T) int {
 func (q *Queue[T]) Active() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.held - len(q.delayed) - len(q.suspended)
+	return q.held.Len() - len(q.delayed) - len(q.suspended)
 }
 
 // Suspended returns the number of items that Take has skipped because of Suspend.
@@ -388,7 +401,7 @@ type Stats struct {
 func (q *Queue[T]) Stats() Stats {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return Stats{q.held, len(q.delayed), q.unsuspended() > countWithBlocked(q.delayed), q.onlyRetrying(), q.lastProgress}
+	return Stats{q.held.Len(), len(q.delayed), q.unsuspended() > countWithBlocked(q.delayed), q.onlyRetrying(), q.lastProgress}
 }
 
 // manyRetrying is the number of items at which retries may hold up a backlog in the broker.
@@ -399,7 +412,7 @@ func (q *Queue[T]) onlyRetrying() bool {
 	return held < min(manyRetrying, q.capacity) && countWithBlocked(q.retrying) >= held
 }
 
-func (q *Queue[T]) unsuspended() int { return q.held - countWithBlocked(q.suspended) }
+func (q *Queue[T]) unsuspended() int { return q.held.Len() - countWithBlocked(q.suspended) }
 
 func countWithBlocked[T, V any](nodes map[*Node[T]]V) (count int) {
 	for n := range nodes {

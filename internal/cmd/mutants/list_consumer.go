@@ -62,7 +62,7 @@ var consumerMutants = []mutant{
 	{"a message causes outages forever", "consumer/retry_history.go",
 		"return h.losses > lossLimit", "return false", "./consumer", "TestOutageCausedByOneMessage"},
 	{"the buffer is unbounded", "consumer/internal/keyqueue/capacity.go",
-		"min(q.lent, MaxLent) - q.held }", "min(q.lent, MaxLent) }", "./consumer", "TestBufferLimits"},
+		"min(q.lent, MaxLent) - q.held.Len() }", "min(q.lent, MaxLent) }", "./consumer", "TestBufferLimits"},
 	{"a batch is unbounded", "consumer/batch.go",
 		"n > 0 && (n >= limit || ", "n > 0 && (", "./consumer", "TestBatch"},
 	{"a healthy message is blamed for a crash", "consumer/worker.go",
