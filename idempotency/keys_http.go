@@ -190,7 +190,10 @@ func (k *Keys) serve(operation string, h httpHandler, w http.ResponseWriter, r *
 		answer.ResourceType = request.ResourceType
 		answer.ResourceID = request.ResourceID
 		return answer, err
-	}, func() { k.warnOnce(operation, r, unusedWarning) })
+	})
+	if s.unused {
+		k.warnOnce(operation, r, unusedWarning)
+	}
 	return call, answer, err
 }
 

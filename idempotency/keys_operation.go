@@ -13,8 +13,8 @@ import (
 	"github.com/ackafter/ackafter/operation"
 )
 
-// inOperation starts the operation of s, runs it, and reports it to Config.Observer.
-func (k *Keys) inOperation(ctx context.Context, s *submission, run func(context.Context) (Answer, error)) (answer Answer, err error) {
+// do starts the operation of s, runs it, and reports it to Config.Observer.
+func (k *Keys) do(ctx context.Context, s *submission, fn handler) (answer Answer, err error) {
 	call := s.call
 	o := origin.OfRequest(call.Tenant, call.Operation, call.Key)
 	o.KeyLifetime = k.cfg.KeyLifetime
@@ -27,7 +27,7 @@ func (k *Keys) inOperation(ctx context.Context, s *submission, run func(context.
 	}
 	activity := operation.Activity{Kind: operation.KindRequest, Name: call.Operation}
 	observe.Do(ctx, k.cfg.Observer, k.cfg.Logger, activity, func(ctx context.Context) operation.Result {
-		answer, err = run(ctx)
+		answer, err = k.runOnce(ctx, s, fn)
 		switch {
 		case err != nil:
 			return operation.Result{Outcome: strconv.Itoa(problem(err, answer).Status), Err: err}

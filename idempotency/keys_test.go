@@ -95,6 +95,18 @@ func TestHandlerMaySetAnUnprivilegedRole(t *testing.T) {
 	s.requireRows(0, "completed")
 }
 
+// Without that record, the steps of the request would be listed as orphans.
+func TestCommittedErrorIsRecordedUnderAHandlersRole(t *testing.T) {
+	s := newShop(t)
+	keys := s.keys(config{Commit: func(int) bool { return true }})
+	_, err := keys.Do(t.Context(), call("k"), func(ctx context.Context, tx pgx.Tx) (answer, error) {
+		_, err := tx.Exec(ctx, "set local role pg_monitor")
+		return answer{Status: http.StatusPaymentRequired}, err
+	})
+	require.NoError(t, err)
+	require.Equal(t, 1, s.Int(t, `select count(*) from %s.api_idempotency where not rolled_back`))
+}
+
 func TestAcceptedIsPendingUntilFinish(t *testing.T) {
 	s, ctx := newShop(t), t.Context()
 	keys := s.keys(config{})

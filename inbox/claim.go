@@ -24,6 +24,7 @@ type claim struct {
 	err        error           // why the claim failed
 	xid        string          // the transaction ID; read only if the records have no xmin
 	madeAt     time.Time       // set for a pipelined claim
+	cutoff     *time.Time      // nil unless the claim has read a trusted one
 	keys       claimedKeys
 
 	byPosition map[string]consumer.Verdict  // by ID, for messages that are recorded under their position or their ID from SQS

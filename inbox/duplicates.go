@@ -39,7 +39,8 @@ func ageBetween(first, now []byte) time.Duration {
 // and update privileges are missing, it drops the counts and returns nil. After an error it keeps
 // them for the next call, unless they may have been stored.
 func (in *Inbox) StoreDuplicateCounts(ctx context.Context, subscriber string) error {
-	t := in.duplicates.take(subscriber)
+	buffer := &in.stateOf(subscriber).duplicates
+	t := buffer.take()
 	if t == nil {
 		return nil
 	}
@@ -61,7 +62,7 @@ func (in *Inbox) StoreDuplicateCounts(ctx context.Context, subscriber string) er
 	}
 	var pgErr *pgconn.PgError
 	if !allowed || pgconn.SafeToRetry(err) || (errors.As(err, &pgErr) && pgErr.SeverityUnlocalized == "ERROR") {
-		in.duplicates.update(subscriber, t.addTo)
+		buffer.update(t.addTo)
 	}
 	return fmt.Errorf("inbox: count duplicates: %w", err)
 }
@@ -138,29 +139,26 @@ func (t *duplicateStats) addTo(other *duplicateStats) {
 	}
 }
 
-// duplicateBuffer holds the stats of all subscribers. It is safe for concurrent use.
+// duplicateBuffer holds a subscriber's stats. It is safe for concurrent use.
 type duplicateBuffer struct {
-	mu           sync.Mutex
-	bySubscriber map[string]*duplicateStats
+	mu    sync.Mutex
+	stats *duplicateStats
 }
 
-func (b *duplicateBuffer) update(subscriber string, change func(*duplicateStats)) {
+func (b *duplicateBuffer) update(change func(*duplicateStats)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.bySubscriber == nil {
-		b.bySubscriber = map[string]*duplicateStats{}
+	if b.stats == nil {
+		b.stats = &duplicateStats{times: map[string]int64{}}
 	}
-	if b.bySubscriber[subscriber] == nil {
-		b.bySubscriber[subscriber] = &duplicateStats{times: map[string]int64{}}
-	}
-	change(b.bySubscriber[subscriber])
+	change(b.stats)
 }
 
-// take removes and returns a subscriber's stats, or nil if there were no duplicates.
-func (b *duplicateBuffer) take(subscriber string) *duplicateStats {
+// take removes and returns the stats, or nil if there were no duplicates.
+func (b *duplicateBuffer) take() *duplicateStats {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t := b.bySubscriber[subscriber]
-	delete(b.bySubscriber, subscriber)
+	t := b.stats
+	b.stats = nil
 	return t
 }

@@ -43,18 +43,18 @@ func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Atte
 		return *attempt.DeletedBefore, nil
 	}
 	var readable bool
-	if err := tx.QueryRow(ctx, cutoffReadableSQL, in.cutoff.table).Scan(&readable); err != nil {
+	if err := tx.QueryRow(ctx, in.expand(cutoffReadableSQL)).Scan(&readable); err != nil {
 		return time.Time{}, err
 	}
 	state := in.stateOf(attempt.Subscriber)
 	state.cutoffReadable.Store(readable)
-	state.claimsReadCutoff.Store(true) // see cutoffReader
+	state.claimsReadCutoff.Store(true) // see addCutoff
 	if !readable {
 		return time.Time{}, nil
 	}
 	var micros int64
 	var trusted bool
-	if err := tx.QueryRow(ctx, in.cutoff.read, attempt.Subscriber).Scan(&trusted, &micros); err != nil {
+	if err := tx.QueryRow(ctx, in.sql.cutoff, attempt.Subscriber).Scan(&trusted, &micros); err != nil {
 		return time.Time{}, err
 	}
 	if trusted {
@@ -64,7 +64,7 @@ func (in *Inbox) readCutoff(ctx context.Context, tx pgx.Tx, attempt txguard.Atte
 	if l := in.layout.Load(); l != nil && l.Distributed {
 		// Each Citus node has its own snapshot, so checkNotReplaced would prove nothing. A new
 		// transaction sees the current cutoff.
-		err := in.pool.QueryRow(ctx, in.cutoff.read, attempt.Subscriber).Scan(nil, &micros)
+		err := in.pool.QueryRow(ctx, in.sql.cutoff, attempt.Subscriber).Scan(nil, &micros)
 		return cutoffTime(micros), err
 	}
 	return cutoffTime(micros), in.checkNotReplaced(ctx, tx, attempt)
@@ -83,42 +83,21 @@ func (in *Inbox) checkNotReplaced(ctx context.Context, tx pgx.Tx, attempt txguar
 	return err
 }
 
-// cutoffStatements is the SQL that reads retention.deleted_before, the cutoff. Both statements
-// return one row: whether the result can be trusted, and the cutoff in Unix microseconds or 0.
-// After an untrusted result, readCutoff asks again with separate queries.
-type cutoffStatements struct {
-	table string
-	// read selects the cutoff of the subscriber $1. Its result is untrusted if the transaction's snapshot is outdated.
-	read string
-	// absent is sent while the table is missing or unreadable, because read would abort the claim.
-	// Its result becomes untrusted when the table becomes readable.
-	absent string
-}
+// These statements read retention.deleted_before, the cutoff of the subscriber $1. Both return one row:
+// whether the result can be trusted, and the cutoff in Unix microseconds or 0. After an untrusted result,
+// readCutoff asks again with separate queries.
+const (
+	// The result of cutoffSQL is untrusted if a cleaner has updated the row since the transaction's snapshot.
+	// The upper bound, in the year 2255, lets 'infinity' be converted to an integer.
+	cutoffSQL = `select {snapshot is current},
+	least(greatest(extract(epoch from max(deleted_before)) * 1000000, 0), 9e15)::int8
+from {retention} where ` + horizon.CutoffRowsSQL
+	// noCutoffSQL is sent while the table is missing or unreadable, because cutoffSQL would abort the claim.
+	// Its result becomes untrusted when the table becomes readable. It selects $1 only to accept that parameter.
+	noCutoffSQL = `select not (` + cutoffReadableSQL + `), 0::int8, $1::text`
 
-const cutoffReadableSQL = `select has_table_privilege(to_regclass($1::text), 'select') is true`
-
-func newCutoffStatements(cfg Config) cutoffStatements {
-	table := pgx.Identifier{cfg.Schema, "retention"}.Sanitize()
-	trusted := "true" // at READ COMMITTED the statement's snapshot is newer than the claim
-	if cfg.Isolation != pgx.ReadCommitted {
-		trusted = "bool_and(xmax = 0) is not false" // no cleaner has updated the row since the snapshot, or there is no row
-	}
-	return cutoffStatements{
-		table: table,
-		// The upper bound, in the year 2255, lets 'infinity' be converted to an integer.
-		read: `select ` + trusted + `, least(greatest(extract(epoch from max(deleted_before)) * 1000000, 0), 9e15)::int8
-from ` + table + ` where ` + horizon.CutoffRowsSQL,
-		absent: `select not (` + cutoffReadableSQL + `), 0::int8`,
-	}
-}
-
-// statementFor returns the statement that suits what is known about the retention table, and its parameter.
-func (c *cutoffStatements) statementFor(state *subscriberState, subscriber string) (sql, parameter string) {
-	if state.cutoffReadable.Load() {
-		return c.read, subscriber
-	}
-	return c.absent, c.table
-}
+	cutoffReadableSQL = `select has_table_privilege(to_regclass({name of retention}), 'select') is true`
+)
 
 func cutoffTime(micros int64) time.Time {
 	if micros == 0 {
@@ -127,44 +106,29 @@ func cutoffTime(micros int64) time.Time {
 	return time.UnixMicro(micros)
 }
 
-// cutoffReader reads the cutoff after each claim of a session. A cleaner raises the cutoff in the
-// transaction that deletes records. So if a claim finds no record because it was deleted, a separate,
-// later statement sees the raised cutoff.
-type cutoffReader struct {
-	statement pipeline.Statement // its SQL is empty if the subscriber has no Horizon
-	value     time.Time
-	result    *time.Time // &value, or nil if the latest claim has no trusted cutoff
-}
-
-// outdated reports whether configure would select another statement.
-func (r *cutoffReader) outdated(sql *cutoffStatements, state *subscriberState) bool {
-	wanted, _ := sql.statementFor(state, "")
-	return state.claimsReadCutoff.Load() && r.statement.SQL != wanted
-}
-
-// configure selects the statement for the following claims.
-func (r *cutoffReader) configure(sql *cutoffStatements, state *subscriberState, subscriber string) {
-	if r.outdated(sql, state) {
-		text, parameter := sql.statementFor(state, subscriber)
-		r.statement = *pipeline.New().Add(text, parameter)
-		r.statement.OnRow = r.scan
+// wantedCutoffSQL returns the statement that suits what is known about the retention table. It is empty
+// if the subscriber has no Horizon.
+func (s *session) wantedCutoffSQL() string {
+	switch {
+	case !s.state.claimsReadCutoff.Load():
+		return ""
+	case s.state.cutoffReadable.Load():
+		return s.in.sql.cutoff
 	}
+	return s.in.sql.noCutoff
 }
 
-func (r *cutoffReader) addTo(p *pipeline.Pipeline) {
-	r.result = nil
-	if r.statement.SQL != "" {
-		p.Statements = append(p.Statements, r.statement)
-	}
-}
-
-// scan receives the statement's row in PostgreSQL's binary format.
-func (r *cutoffReader) scan(values [][]byte) {
-	trusted := values[0][0] == 1
-	if !trusted {
+// addCutoff reads the cutoff after the claim c. A cleaner raises the cutoff in the transaction that deletes
+// records. So if a claim finds no record because it was deleted, a separate, later statement sees the
+// raised cutoff.
+func (s *session) addCutoff(p *pipeline.Pipeline, c *claim) {
+	if s.cutoffSQL == "" {
 		return
 	}
-	micros := int64(binary.BigEndian.Uint64(values[1]))
-	r.value = cutoffTime(micros)
-	r.result = &r.value
+	p.Add(s.cutoffSQL, s.subscriber).OnRow = func(values [][]byte) {
+		if isTrue(values[0]) {
+			cutoff := cutoffTime(int64(binary.BigEndian.Uint64(values[1])))
+			c.cutoff = &cutoff
+		}
+	}
 }

@@ -27,8 +27,6 @@ type Inbox struct {
 	cfg          Config
 	sql          statements
 	placeholders *strings.Replacer
-	cutoff       cutoffStatements
-	duplicates   duplicateBuffer
 	layout       atomic.Pointer[layout.Layout] // set by Check
 	layoutGuard  layout.Guard
 	checkpoints  *checkpointtable.Table
@@ -70,7 +68,7 @@ func NewWithConfig(pool *pgxpool.Pool, cfg Config) (*Inbox, error) {
 	}
 	conn := pool.Config().ConnConfig
 	r := placeholders(cfg)
-	return &Inbox{pool: pool, budget: pgtx.BudgetOf(pool), cfg: cfg, sql: newStatements(r), placeholders: r, cutoff: newCutoffStatements(cfg),
+	return &Inbox{pool: pool, budget: pgtx.BudgetOf(pool), cfg: cfg, sql: newStatements(r), placeholders: r,
 		checkpoints: checkpointtable.New(pool, cfg.Schema), timers: checkpointtable.NewGate(cfg.Schema),
 		layoutGuard: layout.NewGuard(cfg.Schema), prepares: prepares(conn), canDefer: prepares(conn) && conn.Tracer == nil}, nil
 }
@@ -116,6 +114,7 @@ func OnNotice(conn *pgconn.PgConn, n *pgconn.Notice) { pgtx.OnNotice(conn, n) }
 type subscriberState struct {
 	plan            retryPlan
 	sweeper         sweeper
+	duplicates      duplicateBuffer
 	sequence        sequenceCheck
 	pendingReleases sync.Map // its keys are message IDs; see flushReleases
 

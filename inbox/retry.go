@@ -72,7 +72,6 @@ func (in *Inbox) retrySessionFor(ctx context.Context, subscriber string) *retryS
 	s := &retrySession{session: in.newSession(subscriber), request: request, touched: map[string][]byte{}}
 	s.plan = &s.state.plan
 	s.runsHandlers = true
-	s.encoder.MinTimeLeft = in.cfg.CommitTimeout
 	return s
 }
 

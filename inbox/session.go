@@ -47,12 +47,12 @@ func validateMessages(subscriber string, ms []*consumer.Message) error {
 func (in *Inbox) Session(subscriber string) consumer.Session[pgx.Tx] {
 	s := in.newSession(subscriber)
 	s.runsHandlers = true
-	s.encoder.MinTimeLeft = in.cfg.CommitTimeout
 	return s
 }
 
 func (in *Inbox) newSession(subscriber string) *session {
 	s := &session{in: in, subscriber: subscriber, state: in.stateOf(subscriber), conn: txguard.Conn{Config: in.guardConfig()}}
+	s.encoder.MinTimeLeft = in.cfg.CommitTimeout
 	if l := in.layout.Load(); l != nil {
 		s.layout = *l
 	}
@@ -65,8 +65,8 @@ type session struct {
 	subscriber       string
 	state            *subscriberState
 	layout           layout.Layout
-	cutoff           cutoffReader
-	runsHandlers     bool // the connection counts against the budget of the pool
+	cutoffSQL        string // see addCutoff
+	runsHandlers     bool   // the connection counts against the budget of the pool
 	options          recovery.ClaimOptions
 	conn             txguard.Conn
 	pipelined        *claim         // the next batch's claim, sent with the last commit
@@ -102,7 +102,7 @@ func (s *session) Process(ctx context.Context, ms []*consumer.Message,
 	s.expectDuplicates = c.allDuplicates()
 	yield := s.in.budget.HasWaiters()
 	// A pipelined claim cannot switch to another cutoff statement; see prepareEarly.
-	if next != nil && !yield && len(unblock) == 0 && s.mayPipeline(done) && !s.cutoff.outdated(&s.in.cutoff, s.state) {
+	if next != nil && !yield && len(unblock) == 0 && s.mayPipeline(done) && s.cutoffSQL == s.wantedCutoffSQL() {
 		s.pipelined = s.newClaim(next())
 	}
 	if err := s.commitClaim(ctx, c, done); err != nil {
@@ -127,7 +127,7 @@ func (s *session) handle(ctx context.Context, c *claim,
 	if err := s.checkKeysFree(c, fresh); err != nil {
 		return done, err
 	}
-	attempt := txguard.Attempt{Subscriber: s.subscriber, Messages: fresh, Reclaim: reclaimDelivered, DeletedBefore: s.cutoff.result, Keys: c.keys.states}
+	attempt := txguard.Attempt{Subscriber: s.subscriber, Messages: fresh, Reclaim: reclaimDelivered, DeletedBefore: c.cutoff, Keys: c.keys.states}
 	if s.in.canDefer {
 		attempt.Encoder = &s.encoder
 	}
@@ -166,7 +166,7 @@ func (s *session) countDuplicates(c *claim) []consumer.Verdict {
 		return verdicts
 	}
 	s.lastDuplicates = c
-	s.in.duplicates.update(s.subscriber, func(t *duplicateStats) {
+	s.state.duplicates.update(func(t *duplicateStats) {
 		for i, m := range c.ms {
 			if verdicts[i] == consumer.Duplicate {
 				t.addAge(s.DuplicateAge(m), 1)

@@ -54,7 +54,7 @@ func (s *session) newClaim(ms []*consumer.Message) *claim {
 func (s *session) claimNow(ctx context.Context, ms []*consumer.Message) *claim {
 	s.rollback(ctx) // an unused claim must not be committed together with ms
 	c := s.newClaim(ms)
-	s.cutoff.configure(&s.in.cutoff, s.state, s.subscriber)
+	s.cutoffSQL = s.wantedCutoffSQL()
 	c.err = s.claim(ctx, c)
 	return c
 }
@@ -101,7 +101,7 @@ func (s *session) addClaim(p *pipeline.Pipeline, c *claim) {
 			c.inserted[c.index[string(values[0])]] = true
 		}
 	}
-	s.cutoff.addTo(p)
+	s.addCutoff(p, c)
 	if s.state.hasPositions.Load() {
 		s.addPositionLookup(p, c)
 	}

@@ -33,7 +33,12 @@ func (s *session) commit(ctx context.Context, done txguard.Result, addRecords, a
 	}
 	s.addResetEncoding(p)
 	addRecords(p)
-	s.addStepUses(p, done.StepUses)
+	if len(done.StepUses) > 0 {
+		s.addResetRole(p)
+	}
+	for _, use := range done.StepUses { // or those steps are reported as orphans
+		p.Add(use.InsertSQL(), use.Key, use.State).Unprepared = true // see prepareEarly
+	}
 	s.addLayoutGuard(p)
 	switch {
 	case addNext == nil:

@@ -27,10 +27,17 @@ func placeholders(cfg Config) *strings.Replacer {
 		return `pg_catalog.hashtextextended(pg_catalog.encode(` + key + `, 'hex'), ` +
 			`pg_catalog.hashtextextended(` + pgtext.Literal("ackafter key "+cfg.Schema+" ") + ` || $1::text, 0))`
 	}
+	snapshotIsCurrent := "true" // at READ COMMITTED the statement's snapshot is newer than the claim
+	if cfg.Isolation != pgx.ReadCommitted {
+		snapshotIsCurrent = "bool_and(xmax = 0) is not false"
+	}
 	return strings.NewReplacer(
 		"{processed}", table("processed_messages"),
 		"{failed}", table("failed_messages"),
 		"{begun}", table("begun_attempts"),
+		"{retention}", table("retention"),
+		"{name of retention}", pgtext.Literal(table("retention")),
+		"{snapshot is current}", snapshotIsCurrent,
 		"{isolation}", string(cfg.Isolation),
 		"{short timeout}", milliseconds(shortLockTimeout),
 		"{set timeouts}", setTimeouts(cfg.LockTimeout),
@@ -46,7 +53,7 @@ func placeholders(cfg Config) *strings.Replacer {
 type statements struct {
 	begin, claim, claimOne, lookup, assertClaimed string
 	storedKey, storedKeys, tryShared              string
-	poll, beginBatch, take                        string
+	cutoff, noCutoff, poll, beginBatch, take      string
 }
 
 func newStatements(r *strings.Replacer) statements {
@@ -54,6 +61,7 @@ func newStatements(r *strings.Replacer) statements {
 		begin: r.Replace(beginSQL), claim: r.Replace(claimSQL), claimOne: r.Replace(claimOneSQL),
 		lookup: r.Replace(lookupSQL), assertClaimed: r.Replace(assertClaimedSQL),
 		storedKey: r.Replace(storedKeySQL), storedKeys: r.Replace(storedKeysSQL), tryShared: r.Replace(trySharedSQL),
+		cutoff: r.Replace(cutoffSQL), noCutoff: r.Replace(noCutoffSQL),
 		poll: r.Replace(pollSQL), beginBatch: r.Replace(beginBatchSQL), take: r.Replace(takeSQL),
 	}
 }

@@ -46,8 +46,7 @@ func (s *step) recordUse(ctx context.Context, r *row) error {
 		txguard.RecordUse(ctx, use)
 		return nil
 	}
-	insert := steprow.InsertUses([]steprow.Use{use})[0]
-	return s.table.exec(ctx, insert.SQL, insert.Args...)
+	return s.table.exec(ctx, use.InsertSQL(), use.Key, use.State)
 }
 
 // sweepUses deletes the rows of step_uses that are no longer needed, at most once per sweepInterval.

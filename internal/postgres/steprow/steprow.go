@@ -61,7 +61,8 @@ union select * from %[1]s where used_by @> jsonb_build_array(jsonb_build_object(
 }
 
 // HasMessageIn is the inverse of OfMessage: it returns the condition that table holds a message of the
-// step. If in doubt, the condition is true. "offset 0" forces an index lookup per step instead of a join.
+// step. It is also true if the step has too many users to list and table is not empty.
+// "offset 0" forces an index lookup per step instead of a join.
 func (s SQL) HasMessageIn(table string) string {
 	// A scope need not be named after its subscriber, so all subscribers are listed by a skip scan.
 	sql := `exists (select from %[1]s m where m.message_id = r.scope_id and m.subscriber_id = any (array(

@@ -1,10 +1,6 @@
 package steprow
 
-import (
-	"slices"
-
-	"github.com/jackc/pgx/v5"
-)
+import "github.com/jackc/pgx/v5"
 
 // Use says that a handler has received an outcome of a step.
 //
@@ -18,33 +14,9 @@ type Use struct {
 	State  string // "done" or "undone"
 }
 
-// Statement is SQL with its arguments, which suit both pgx and package pipeline.
-type Statement struct {
-	SQL  string
-	Args []any
-}
-
-// InsertUses returns the statements that record uses, one for each schema.
-func InsertUses(uses []Use) (statements []Statement) {
-	var schemas []string
-	for _, u := range uses {
-		if !slices.Contains(schemas, u.Schema) {
-			schemas = append(schemas, u.Schema)
-		}
-	}
-	for _, schema := range schemas {
-		var keys, states []string
-		for _, u := range uses {
-			if u.Schema == schema {
-				keys = append(keys, u.Key)
-				states = append(states, u.State)
-			}
-		}
-		sql := `insert into ` + pgx.Identifier{schema, "step_uses"}.Sanitize() + ` (call_key, state, committed)
-select pg_catalog.unnest($1::text[]), pg_catalog.unnest($2::text[]), true`
-		statements = append(statements, Statement{sql, []any{keys, states}})
-	}
-	return statements
+// InsertSQL returns the statement that records u. Its parameters are u.Key and u.State.
+func (u Use) InsertSQL() string {
+	return `insert into ` + pgx.Identifier{u.Schema, "step_uses"}.Sanitize() + ` (call_key, state, committed) values ($1::text, $2::text, true)`
 }
 
 // Awaited returns an expression for the state of the step r whose use has not committed, or null.

@@ -129,7 +129,7 @@ func (c *Conn) Run(ctx context.Context, a Attempt, handle func(context.Context, 
 	if err != nil {
 		return Result{Held: c.Held() && !c.PgConn().IsBusy(), Used: used}, err
 	}
-	return Result{Held: true, Used: used, MayHaveEnded: g.mayHaveEndedTx(), Failures: g.failures, Deferred: g.deferred, StepUses: g.committedUses()}, nil
+	return Result{Held: true, Used: used, MayHaveEnded: g.mayHaveEndedTx(), Failures: g.failures, Deferred: g.deferred, StepUses: g.stepUses}, nil
 }
 
 // check ends g and combines the handler's error with the state in which it left the transaction.

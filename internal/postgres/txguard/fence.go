@@ -3,10 +3,8 @@ package txguard
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/fence"
@@ -16,18 +14,14 @@ import (
 type fencedTx struct {
 	claim   fence.Claim
 	guard   *guard
-	pool    *pgxpool.Pool
-	schema  string
-	timeout time.Duration
+	cfg     Config
 	attempt Attempt // protected by guard.mu
 }
 
 // begin returns the handler's context.
 func (f *fencedTx) begin(ctx context.Context, g *guard, cfg Config, a Attempt) context.Context {
 	f.guard = g
-	f.pool = cfg.Pool
-	f.schema = cfg.Schema
-	f.timeout = cfg.CleanupTimeout
+	f.cfg = cfg
 	f.attempt = a
 	if a.Reclaim == nil {
 		return ctx
@@ -47,7 +41,7 @@ func (f *fencedTx) end(succeeded bool) {
 // LockState pings the server. It holds the guard's mutex, so that other goroutines of the handler
 // wait instead of finding the connection busy.
 func (f *fencedTx) LockState(ctx context.Context) fence.State {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), f.timeout) // cancellation would close the connection
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), f.cfg.CleanupTimeout) // cancellation would close the connection
 	defer cancel()
 	g := f.guard
 	g.mu.Lock()
@@ -74,7 +68,7 @@ func (f *fencedTx) Reclaim(ctx context.Context, tx pgx.Tx) (bool, error) {
 	a := f.attempt
 	a.Messages = slices.Clone(a.Messages)
 	f.guard.mu.Unlock()
-	return a.Reclaim(ctx, tx, f.schema, a)
+	return a.Reclaim(ctx, tx, f.cfg.Schema, a)
 }
 
 // HandlerClaims reports whether the message with this ID was claimed for the handler that owns ctx or
@@ -98,7 +92,7 @@ func (g *guard) claims(schema, subscriber, id string) bool {
 // SchemaOf returns Config.Schema if ctx is the context of a running handler, and otherwise "".
 func SchemaOf(ctx context.Context) string {
 	if f := fencedTxOf(ctx); f != nil {
-		return f.schema
+		return f.cfg.Schema
 	}
 	return ""
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
 )
 
 // guard is the state that a transaction, its savepoints and its rows share. It counts the calls that
@@ -50,7 +51,9 @@ type guard struct {
 
 	used     bool               // the current scope has run or queued a statement
 	failures []consumer.Failure // messages to set aside in this transaction
-	stepUses []stepUse
+
+	stepUses    []steprow.Use
+	earlierUses int // how many of them precede the current scope
 }
 
 // newTx allocates in chunks, to avoid an allocation per message.
@@ -98,6 +101,7 @@ func (g *guard) beginScope(m *consumer.Message) scope {
 	}
 	g.message = m
 	g.used = false
+	g.earlierUses = len(g.stepUses)
 	g.current++
 	return scope{g, m, g.current}
 }
@@ -111,6 +115,7 @@ func (g *guard) setAside(f consumer.Failure) bool {
 		return false
 	}
 	g.failures = append(g.failures, f)
+	g.stepUses = g.stepUses[:g.earlierUses] // its work does not commit with the batch
 	g.message = nil
 	g.current++
 	return true

@@ -3,14 +3,11 @@ package txguard
 import (
 	"cmp"
 	"errors"
-	"runtime/debug"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
-
-	"github.com/ackafter/ackafter/consumer"
 )
 
 // guardedRow, guardedRows and guardedResults route every read from the connection through the guard.
@@ -127,17 +124,13 @@ type copySource struct {
 }
 
 func (s *copySource) Next() bool {
-	defer func() { s.recordPanic(recover()) }()
+	defer catchPanic(&s.panicked)
 	return s.CopyFromSource.Next()
 }
 
 func (s *copySource) Values() (values []any, err error) {
-	defer func() {
-		s.recordPanic(recover())
-		if s.panicked != nil {
-			err = s.panicked
-		}
-	}()
+	defer func() { err = cmp.Or(s.panicked, err) }()
+	defer catchPanic(&s.panicked)
 	return s.CopyFromSource.Values()
 }
 
@@ -146,10 +139,4 @@ func (s *copySource) Err() error {
 		return s.panicked
 	}
 	return s.CopyFromSource.Err()
-}
-
-func (s *copySource) recordPanic(panicked any) {
-	if panicked != nil {
-		s.panicked = &consumer.PanicError{Value: panicked, Stack: debug.Stack()}
-	}
 }

@@ -1,6 +1,7 @@
 package txguard
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -120,20 +121,27 @@ func (s scope) guardScanner(dest []any) []any {
 	return dest
 }
 
-// guardCallbacks returns b, or a copy whose callbacks receive guarded results.
-func (s scope) guardCallbacks(b *pgx.Batch) *pgx.Batch {
-	if !slices.ContainsFunc(b.QueuedQueries, func(q *pgx.QueuedQuery) bool { return q.Fn != nil }) {
-		return b
-	}
-	queries := make([]*pgx.QueuedQuery, len(b.QueuedQueries))
+// guardBatch returns a copy of b with the texts from forTypes, and with callbacks that receive guarded
+// results. pgx prepares a whole batch before it runs any of it, so a search path that b sets applies
+// only to later calls.
+func (s scope) guardBatch(ctx context.Context, b *pgx.Batch) (_ *pgx.Batch, err error) {
+	setsPath := slices.ContainsFunc(b.QueuedQueries, func(q *pgx.QueuedQuery) bool { return sqlscan.SetsSearchPath(q.SQL, q.Arguments) })
+	guarded := *b
+	guarded.QueuedQueries = make([]*pgx.QueuedQuery, len(b.QueuedQueries))
 	for i, q := range b.QueuedQueries {
 		own := *q
+		if setsPath {
+			s.guard.forSearchPath(q.SQL, q.Arguments)
+		} else {
+			own.SQL, err = s.guard.forTypes(ctx, q.SQL, q.Arguments)
+		}
+		if err != nil {
+			return nil, err
+		}
 		if q.Fn != nil {
 			own.Fn = func(results pgx.BatchResults) error { return q.Fn(guardedResults{results, s}) }
 		}
-		queries[i] = &own
+		guarded.QueuedQueries[i] = &own
 	}
-	guarded := *b
-	guarded.QueuedQueries = queries
-	return &guarded
+	return &guarded, nil
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
-	"slices"
+	"maps"
 	"strings"
 	"sync"
 
@@ -22,39 +22,35 @@ import (
 // for concurrent use.
 type TypeCache struct {
 	mu    sync.Mutex
-	paths map[uint64]map[uint64]uint64 // hashes: by search path and SQL, the types
-	size  int
+	types map[statementAt]uint64 // a hash
 }
+
+// statementAt identifies a statement under a search path by their hashes.
+type statementAt struct{ path, sql uint64 }
 
 // maxCachedTypes bounds a TypeCache to a few megabytes.
 const maxCachedTypes = 100_000
 
-func (c *TypeCache) load(path, sql uint64) (types uint64, ok bool) {
+func (c *TypeCache) load(s statementAt) (types uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	types, ok = c.paths[path][sql]
+	types, ok = c.types[s]
 	return types, ok
 }
 
-func (c *TypeCache) store(path, sql, types uint64) {
+func (c *TypeCache) store(s statementAt, types uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.paths == nil || c.size >= maxCachedTypes {
-		c.paths = map[uint64]map[uint64]uint64{}
-		c.size = 0
+	if c.types == nil || len(c.types) >= maxCachedTypes {
+		c.types = map[statementAt]uint64{}
 	}
-	if c.paths[path] == nil {
-		c.paths[path] = map[uint64]uint64{}
-	}
-	c.paths[path][sql] = types
-	c.size++
+	c.types[s] = types
 }
 
 func (c *TypeCache) forget(path uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.size -= len(c.paths[path])
-	delete(c.paths, path)
+	maps.DeleteFunc(c.types, func(s statementAt, _ uint64) bool { return s.path == path })
 }
 
 // forSearchPath returns the text under which to send sql, and the search path that it identifies, if any.
@@ -77,8 +73,8 @@ func (g *guard) forTypes(ctx context.Context, sql string, args []any) (string, e
 	if path == 0 || g.types == nil || !describable(sql, args) {
 		return text, nil
 	}
-	id := hashOf("%s", sql)
-	types, ok := g.types.load(path, id)
+	id := statementAt{path, hashOf("%s", sql)}
+	types, ok := g.types.load(id)
 	if !ok {
 		description, err := g.pg.Prepare(ctx, "", sql, nil)
 		if err != nil {
@@ -89,7 +85,7 @@ func (g *guard) forTypes(ctx context.Context, sql string, args []any) (string, e
 			description.Fields[i].TableAttributeNumber = 0
 		}
 		types = hashOf("%v %v", description.ParamOIDs, description.Fields)
-		g.types.store(path, id, types)
+		g.types.store(id, types)
 	}
 	return fmt.Sprintf("/* types %x */ %s", types, sql), nil
 }
@@ -117,27 +113,4 @@ func hashOf(format string, values ...any) uint64 {
 	hash := fnv.New64a()
 	_, _ = fmt.Fprintf(hash, format, values...) // a hash never fails to write
 	return hash.Sum64()
-}
-
-// batchForTypes returns b, or a copy with the texts from forTypes. pgx prepares a whole batch
-// before it runs any of it, so a setting in b applies only to later calls.
-func (g *guard) batchForTypes(ctx context.Context, b *pgx.Batch) (_ *pgx.Batch, err error) {
-	sets := func(q *pgx.QueuedQuery) bool { return sqlscan.SetsSearchPath(q.SQL, q.Arguments) }
-	if g.path.Load() == 0 || slices.ContainsFunc(b.QueuedQueries, sets) {
-		for _, q := range b.QueuedQueries {
-			g.forSearchPath(q.SQL, q.Arguments)
-		}
-		return b, nil
-	}
-	commented := *b
-	commented.QueuedQueries = make([]*pgx.QueuedQuery, len(b.QueuedQueries))
-	for i, q := range b.QueuedQueries {
-		own := *q
-		own.SQL, err = g.forTypes(ctx, q.SQL, q.Arguments)
-		if err != nil {
-			return nil, err
-		}
-		commented.QueuedQueries[i] = &own
-	}
-	return &commented, nil
 }

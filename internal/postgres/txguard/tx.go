@@ -140,7 +140,15 @@ func (t *handlerTx) Exec(ctx context.Context, sql string, args ...any) (tag pgco
 	if c := changeIn(args); c != nil {
 		sql, args = c.Statement(t.scope.guard.events.schema)
 	}
-	if err := t.enterWith(ctx, sql, args); err != nil {
+	if err := t.scope.inspectSQL(sql, args); err != nil {
+		return tag, err
+	}
+	return t.exec(ctx, sql, args...)
+}
+
+// exec runs SQL that needs no inspection.
+func (t *handlerTx) exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
+	if err := t.enter(ctx, sql); err != nil {
 		return tag, err
 	}
 	err = errPanicked
@@ -150,15 +158,6 @@ func (t *handlerTx) Exec(ctx context.Context, sql string, args ...any) (tag pgco
 		return tag, describeErr
 	}
 	return t.conn.Exec(ctx, text, args...)
-}
-
-func (t *handlerTx) exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
-	if err := t.enter(ctx, sql); err != nil {
-		return tag, err
-	}
-	err = errPanicked
-	defer t.finish(&err)
-	return t.conn.Exec(ctx, sql, args...)
 }
 
 func (t *handlerTx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
@@ -209,12 +208,12 @@ func (t *handlerTx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResult
 	result := errPanicked
 	wasBusy := t.scope.guard.pg.IsBusy()
 	defer t.finish(&result)
-	commented, err := t.scope.guard.batchForTypes(ctx, b)
+	guarded, err := t.scope.guardBatch(ctx, b)
 	if err != nil {
 		result = err
 		return pgx.FailedBatchResults(b, err)
 	}
-	results := t.conn.SendBatch(ctx, t.scope.guardCallbacks(commented))
+	results := t.conn.SendBatch(ctx, guarded)
 	result = nil
 	if b.Len() > 0 && (wasBusy || !t.scope.guard.pg.IsBusy()) { // not sent; see query
 		_, result = results.Exec() // later calls return the same error
