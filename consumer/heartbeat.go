@@ -57,8 +57,8 @@ func (r *Runner[Tx]) sample() heartbeat.Sample {
 		FallingBehind: h.FallingBehind,
 		Failing:       outcomes.failing.Load(),
 	}
-	if last := outcomes.lastError.Load(); last != nil && time.Since(last.at) < errorLifetime {
-		s.LastError = errorText(last.err)
+	if err := outcomes.lastError.Load(); err != nil {
+		s.LastError = errorText(*err)
 	}
 	r.monitor.sampleWaiting(&s)
 	r.monitor.sampleSharing(&s)
@@ -75,9 +75,6 @@ func (r *Runner[Tx]) sample() heartbeat.Sample {
 	}
 	return s
 }
-
-// errorLifetime is how long heartbeats repeat an error.
-const errorLifetime = 5 * time.Minute
 
 // arrival is what heartbeats read of a task. Unlike its message, it does not change while the task is held.
 type arrival struct {
@@ -166,12 +163,13 @@ func lagOf(source Source, paused func(topic string) bool) *heartbeat.Lag {
 // or because it was postponed, is neither handled nor failed.
 type outcomeCounts struct {
 	handled, duplicates, failed, failing atomic.Int64
-	lastError                            atomic.Pointer[attemptError]
+	lastError                            atomic.Pointer[error]
 }
 
 // addFailedAttempt counts a message from its first failure, which may be long before it is set aside.
 func (c *outcomeCounts) addFailedAttempt(res result) {
-	c.lastError.Store(&attemptError{err: res.err, at: time.Now()})
+	err := res.err
+	c.lastError.Store(&err)
 	if res.kind == resultFailed && len(res.fresh) == 1 && res.fresh[0].Attempt == 1 { // a failed batch is split first
 		c.failing.Add(1)
 	}
@@ -190,25 +188,17 @@ func (c *outcomeCounts) add(verdict Verdict, reason Reason) {
 }
 
 func (c *outcomeCounts) addBatch(ms []*Message, verdicts []Verdict, setAside batchFailures) {
-	var handled, duplicates int64
 	for i, m := range ms {
-		switch verdicts[i] {
-		case SetAside:
+		var reason Reason
+		if verdicts[i] == SetAside {
 			f := setAside.of(m)
-			c.add(SetAside, f.failure.Reason)
-			if f.err != nil && !f.failure.Reason.isWaiting() {
-				c.lastError.Store(&attemptError{err: f.err, at: time.Now()})
+			reason = f.failure.Reason
+			if f.err != nil && !reason.isWaiting() {
+				c.lastError.Store(&f.err)
 			}
-		case Duplicate:
-			handled++
-			duplicates++
-		default:
-			handled++
-			if m.Attempt > 1 {
-				c.failing.Add(-1)
-			}
+		} else if verdicts[i] != Duplicate && m.Attempt > 1 {
+			c.failing.Add(-1)
 		}
+		c.add(verdicts[i], reason)
 	}
-	c.handled.Add(handled)
-	c.duplicates.Add(duplicates)
 }

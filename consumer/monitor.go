@@ -50,7 +50,9 @@ func (m *monitor) health() Health {
 	h := Health{Overdue: m.overdue(), PausedTopics: m.pauses.topics()}
 	h.Rewinds = m.rewinds.Rewinds()
 	h.State, h.Since, h.Reason = m.state()
-	h.FallingBehindSince, h.FallingBehind = m.backlog.state()
+	if g := m.backlog.growth.Load(); g != nil {
+		h.FallingBehindSince, h.FallingBehind = g.since, g.reason
+	}
 	h.PausedByOperator = h.State == Paused && m.pauses.onlyRemote()
 	h.Streams = []StreamHealth{} // not null in JSON
 	for _, s := range m.streams.list() {

@@ -3,8 +3,6 @@ package otel
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -12,7 +10,6 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/ackafter/ackafter/internal/status"
-	"github.com/ackafter/ackafter/migrations"
 )
 
 const (
@@ -28,49 +25,25 @@ const (
 //
 // The role needs the privileges of a viewer; tables that it cannot read are skipped.
 func WatchStatus(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesConfig) (metric.Registration, error) {
-	if pool == nil {
-		return nil, errors.New("otel: the pool is nil")
-	}
-	if cfg.Interval < 0 || cfg.Timeout < 0 {
-		return nil, errors.New("otel.TablesConfig: Interval and Timeout must not be negative")
-	}
-	cfg.Schema = cmp.Or(cfg.Schema, migrations.DefaultSchema)
-	adaptive := cfg.Interval == 0
-	cfg.Interval = cmp.Or(cfg.Interval, statusInterval)
-	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
-	m := meter(provider)
-	var all []metric.Observable
-	var errs []error
-	gauge := func(name, description string) metric.Float64Observable {
-		g, err := m.Float64ObservableGauge(name, metric.WithDescription(description))
-		all = append(all, g)
-		errs = append(errs, err)
-		return g
+	w, err := newWatcher(provider, pool, cfg, statusInterval)
+	if err != nil {
+		return nil, err
 	}
 	g := statusGauges{
-		problem: gauge("ackafter.problem", "1 for each finding of ackafter status that needs attention."),
-		workers: gauge("ackafter.workers", "Workers with a current heartbeat."),
-		backlog: gauge("ackafter.backlog", "Messages that wait at the broker."),
-		outbox:  gauge("ackafter.outbox.size", "Events that wait for a dispatcher. Counting stops at 100,000."),
+		problem: w.gauge("ackafter.problem", "", "1 for each finding of ackafter status that needs attention."),
+		workers: w.gauge("ackafter.workers", "", "Workers with a current heartbeat."),
+		backlog: w.gauge("ackafter.backlog", "", "Messages that wait at the broker."),
+		outbox:  w.gauge("ackafter.outbox.size", "", "Events that wait for a dispatcher. Counting stops at 100,000."),
 	}
-	t := &tables{pool: pool, cfg: cfg, readable: gauge("ackafter.status.readable", "1 if the last reading of the status succeeded.")}
-	t.collect = func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
-		defer cancel()
-		s, err := status.Read(ctx, pool, cfg.Schema)
+	readable := w.gauge("ackafter.status.readable", "", "1 if the last reading of the status succeeded.")
+	return w.register(readable, func(ctx context.Context) ([]sample, error) {
+		s, err := status.Read(ctx, pool, w.cfg.Schema)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		t.samples = append(t.samples, g.samples(s)...)
-		if adaptive {
-			t.cfg.Interval = intervalFor(s)
-		}
-		return nil
-	}
-	if err := errors.Join(errs...); err != nil {
-		return nil, fmt.Errorf("otel: %w", err)
-	}
-	return m.RegisterCallback(t.observe, all...)
+		w.cfg.Interval = cmp.Or(cfg.Interval, intervalFor(s))
+		return g.samples(s), nil
+	})
 }
 
 const (

@@ -36,6 +36,31 @@ type TablesConfig struct {
 // failed_messages; other tables are skipped if they are missing or unreadable. If a query fails,
 // ackafter.tables.readable is 0 and the error goes to OpenTelemetry's error handler.
 func WatchTables(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesConfig) (metric.Registration, error) {
+	w, err := newWatcher(provider, pool, cfg, time.Minute)
+	if err != nil {
+		return nil, err
+	}
+	gauges := tableGauges()
+	for _, g := range gauges {
+		g.instrument = w.gauge(g.name, g.unit, g.description)
+	}
+	readable := w.gauge("ackafter.tables.readable", "", "1 if the last reading of the tables succeeded.")
+	return w.register(readable, func(ctx context.Context) ([]sample, error) { return readGauges(ctx, pool, w.cfg.Schema, gauges) })
+}
+
+// watcher serves the gauges of WatchTables or WatchStatus from cached query results.
+type watcher struct {
+	cfg         TablesConfig
+	meter       metric.Meter
+	instruments []metric.Observable
+	err         error // of creating them
+
+	mu      sync.Mutex
+	samples []sample
+	readAt  time.Time
+}
+
+func newWatcher(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesConfig, defaultInterval time.Duration) (*watcher, error) {
 	if pool == nil {
 		return nil, errors.New("otel: the pool is nil")
 	}
@@ -43,36 +68,16 @@ func WatchTables(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesCo
 		return nil, errors.New("otel.TablesConfig: Interval and Timeout must not be negative")
 	}
 	cfg.Schema = cmp.Or(cfg.Schema, migrations.DefaultSchema)
-	cfg.Interval = cmp.Or(cfg.Interval, time.Minute)
+	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
 	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
-	m := meter(provider)
-	readable, err := m.Float64ObservableGauge("ackafter.tables.readable", metric.WithDescription("1 if the last reading of the tables succeeded."))
-	t := &tables{pool: pool, cfg: cfg, gauges: tableGauges(), readable: readable}
-	t.collect = t.read
-	all := []metric.Observable{readable}
-	errs := []error{err}
-	for _, g := range t.gauges {
-		g.instrument, err = m.Float64ObservableGauge(g.name, metric.WithUnit(g.unit), metric.WithDescription(g.description))
-		all = append(all, g.instrument)
-		errs = append(errs, err)
-	}
-	if err := errors.Join(errs...); err != nil {
-		return nil, fmt.Errorf("otel: %w", err)
-	}
-	return m.RegisterCallback(t.observe, all...)
+	return &watcher{cfg: cfg, meter: meter(provider)}, nil
 }
 
-// tables serves the gauges of WatchTables or WatchStatus from cached query results.
-type tables struct {
-	pool     *pgxpool.Pool
-	cfg      TablesConfig
-	gauges   []*gauge
-	readable metric.Float64Observable
-	collect  func(context.Context) error // appends to samples
-
-	mu      sync.Mutex
-	samples []sample
-	readAt  time.Time
+func (w *watcher) gauge(name, unit, description string) metric.Float64Observable {
+	g, err := w.meter.Float64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(description))
+	w.instruments = append(w.instruments, g)
+	w.err = errors.Join(w.err, err)
+	return g
 }
 
 type sample struct {
@@ -81,45 +86,52 @@ type sample struct {
 	attributes []attribute.KeyValue
 }
 
-// observe never returns an error, because the reader would drop all other metrics during an outage.
-func (t *tables) observe(ctx context.Context, o metric.Observer) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if time.Since(t.readAt) >= t.cfg.Interval {
-		t.readAt = time.Now()
-		t.samples = []sample{{instrument: t.readable, value: 1}}
-		if err := t.collect(ctx); err != nil {
-			global.Handle(fmt.Errorf("ackafter: read the tables of schema %q: %w", t.cfg.Schema, err))
-			t.samples = []sample{{instrument: t.readable, value: 0}}
+// register reports the samples of read, and in readable whether it has succeeded. The callback never returns
+// an error, because the reader would drop all other metrics during an outage.
+func (w *watcher) register(readable metric.Float64Observable, read func(context.Context) ([]sample, error)) (metric.Registration, error) {
+	if w.err != nil {
+		return nil, fmt.Errorf("otel: %w", w.err)
+	}
+	return w.meter.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if time.Since(w.readAt) >= w.cfg.Interval {
+			w.readAt = time.Now()
+			ctx, cancel := context.WithTimeout(ctx, w.cfg.Timeout)
+			defer cancel()
+			samples, err := read(ctx)
+			w.samples = append(samples, sample{instrument: readable, value: 1})
+			if err != nil {
+				global.Handle(fmt.Errorf("ackafter: read the tables of schema %q: %w", w.cfg.Schema, err))
+				w.samples = []sample{{instrument: readable, value: 0}}
+			}
 		}
-	}
-	for _, s := range t.samples {
-		o.ObserveFloat64(s.instrument, s.value, metric.WithAttributes(keySchema.String(t.cfg.Schema)), metric.WithAttributes(s.attributes...))
-	}
-	return nil
+		for _, s := range w.samples {
+			o.ObserveFloat64(s.instrument, s.value, metric.WithAttributes(keySchema.String(w.cfg.Schema)), metric.WithAttributes(s.attributes...))
+		}
+		return nil
+	}, w.instruments...)
 }
 
-// read queries the tables and appends to t.samples.
-func (t *tables) read(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, t.cfg.Timeout)
-	defer cancel()
-	names := make([]string, len(t.gauges))
-	for i, g := range t.gauges {
+func readGauges(ctx context.Context, pool *pgxpool.Pool, schema string, gauges []*gauge) (samples []sample, err error) {
+	names := make([]string, len(gauges))
+	for i, g := range gauges {
 		names[i] = g.table
 	}
-	catalog, err := pgtx.ReadCatalog(ctx, t.pool, t.cfg.Schema, names...)
+	catalog, err := pgtx.ReadCatalog(ctx, pool, schema, names...)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var batch pgx.Batch
-	for _, g := range t.gauges {
+	for _, g := range gauges {
 		if catalog.Can("select", g.table) || g.table == failedMessages { // required, so let the server report the error
-			table := pgx.Identifier{t.cfg.Schema, g.table}.Sanitize()
-			batch.Queue(fmt.Sprintf(g.query, table, pgx.Identifier{t.cfg.Schema, failedMessages}.Sanitize())).Query(func(rows pgx.Rows) (err error) {
-				t.samples, err = pgx.AppendRows(t.samples, rows, g.scan)
+			table := pgx.Identifier{schema, g.table}.Sanitize()
+			batch.Queue(fmt.Sprintf(g.query, table, pgx.Identifier{schema, failedMessages}.Sanitize())).Query(func(rows pgx.Rows) (err error) {
+				samples, err = pgx.AppendRows(samples, rows, g.scan)
 				return err
 			})
 		}
 	}
-	return t.pool.SendBatch(ctx, &batch).Close()
+	err = pool.SendBatch(ctx, &batch).Close()
+	return samples, err
 }

@@ -56,8 +56,8 @@ func printSubscribers(t *printer, s *service.Status) {
 	t.row()
 	titles := []any{"SUBSCRIBER", "STATE", "WORKERS", "RATE", "LAG", "DELAY", "FAILING", "RETRYING", "REQUIRE ACTION"}
 	table(t, s.Subscribers, "No subscriber has run yet.", titles, func(sub *service.Subscriber) []any {
-		return []any{sub.Name, sub.State(), sub.WorkersText(), sub.RateText(), sub.LagText(), sub.DelayText(), sub.FailingText(),
-			sub.SetAside.Retrying, sub.SetAside.RequireAction}
+		f := sub.Figures()
+		return []any{sub.Name, sub.State(), f.Workers, f.Rate, f.Lag, f.Delay, f.Failing, sub.SetAside.Retrying, sub.SetAside.RequireAction}
 	})
 	if len(s.Destinations) == 0 {
 		return
@@ -65,8 +65,9 @@ func printSubscribers(t *printer, s *service.Status) {
 	t.row()
 	t.row("DESTINATION", "STATE", "DISPATCHERS", "RATE", "WAITING", "OLDEST", "SCHEDULED", "FAILING", "RETRYING", "REQUIRE ACTION")
 	for _, sub := range s.Destinations {
-		t.row(service.Label(sub.Name), sub.State(), sub.WorkersText(), sub.RateText(), sub.Waiting.Count, s.Age(sub.Waiting.Oldest),
-			sub.Scheduled.Count, sub.FailingText(), sub.SetAside.Retrying, sub.SetAside.RequireAction)
+		f := sub.Figures()
+		t.row(service.Label(sub.Name), sub.State(), f.Workers, f.Rate, sub.Waiting.Count, s.Age(sub.Waiting.Oldest),
+			sub.Scheduled.Count, f.Failing, sub.SetAside.Retrying, sub.SetAside.RequireAction)
 	}
 }
 

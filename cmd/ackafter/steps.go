@@ -98,11 +98,7 @@ func changeStep(ctx context.Context, c *invocation, step *stepRef, action, outco
 
 // recordAction adds an entry to the history. A missing table or privilege is only a warning.
 func recordAction(ctx context.Context, c *invocation, action, note string) error {
-	err := pgtx.WithConn(ctx, c.pool, func(conn *pgxpool.Conn) error {
-		_, err := conn.Exec(ctx, `insert into `+pgx.Identifier{c.schema, "operator_actions"}.Sanitize()+` (actor, action, subscriber_id, message_id, note)
-select coalesce(nullif($1::text, ''), current_user::text), $2::text, '', '', $3::text where `+pgtx.DurableSQL, plaintext.Short(c.actor, 200), action, note)
-		return cmp.Or(err, pgtx.CheckCommit(ctx, conn))
-	})
+	err := pgtx.Durably(ctx, c.pool, func(tx pgx.Tx) error { return operator.Record(ctx, tx, c.schema, c.actor, action, "", note) })
 	if pgerr.IsUndefinedOrDenied(err) {
 		c.notef("Warning: the change is not recorded in the history: %v", err)
 		return nil

@@ -7,6 +7,7 @@
 package heartbeat
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -211,7 +212,7 @@ func (h *Heartbeat) sendLast(ctx context.Context, result error) {
 	h.sample()
 	last := h.latest
 	h.latest = Report{
-		Sample:        Sample{State: Stopped, Handled: last.Handled, Failed: last.Failed, LastError: last.LastError, Lag: running.Lag},
+		Sample:        Sample{State: Stopped, Handled: last.Handled, Failed: last.Failed, LastError: cmp.Or(last.LastError, running.LastError), Lag: running.Lag},
 		RecentHandled: last.RecentHandled, RecentFailed: last.RecentFailed, MayBeIdle: last.MayBeIdle,
 		DelaySeconds: running.DelaySeconds, Backlog: running.Backlog, Stuck: running.Stuck,
 	}

@@ -63,6 +63,9 @@ func (h *history) add(now time.Time, s Sample) Report {
 		r.RecentHandled = latest.succeeded - h.points[i].succeeded
 		r.RecentFailed = max(s.Failed-h.points[i].failed, s.Failing-h.points[i].failing)
 	}
+	if r.RecentFailed == 0 && r.Stuck == nil { // no finding quotes it, and it may hold personal data
+		r.LastError = ""
+	}
 	if latest.streams != previous.streams || (latest.lag == nil) != (previous.lag == nil) {
 		h.tracker.sizes = nil // a rebalance changes the size, but not the trend
 	}

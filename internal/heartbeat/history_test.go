@@ -54,3 +54,13 @@ func TestDuplicatesDoNotHideFailures(t *testing.T) {
 	require.EqualValues(t, 20, report.RecentFailed)
 	require.Zero(t, report.RecentHandled)
 }
+
+// The error may name a person, so it must not stay in the table for as long as the worker runs.
+func TestLatestErrorIsDroppedOnceWorkSucceeds(t *testing.T) {
+	t.Parallel()
+	failed := Sample{Failed: 1, LastError: "no account for Ann"}
+	recovered := failed
+	recovered.Handled = 100
+	require.Equal(t, failed.LastError, replay(Sample{}, failed).LastError)
+	require.Empty(t, replay(Sample{}, failed, failed, failed, failed, failed, failed, recovered).LastError)
+}

@@ -76,7 +76,7 @@ type Sample struct {
 	Duplicates int64 `json:"duplicates,omitempty"`
 	// Failing counts the messages whose first attempt has failed, less those that have then succeeded.
 	Failing int64 `json:"-"`
-	// LastError is the error of the latest attempt that has failed.
+	// LastError is the error of the latest attempt that has failed. A Report has it only while that is recent.
 	LastError string `json:"last_error,omitempty"`
 	// Retrying is the number of messages that wait in memory for another attempt.
 	Retrying int `json:"retrying,omitempty"`

@@ -58,7 +58,7 @@ func Blockers(ctx context.Context, pool *pgxpool.Pool, schema, subscriber string
 
 // queryFailed returns the rows of a query on failed_messages; see expandFailed.
 func queryFailed[T any](ctx context.Context, pool *pgxpool.Pool, schema string, scan pgx.RowToFunc[T], sql string, args ...any) (all []T, err error) {
-	err = readOnly(ctx, pool, func(tx pgx.Tx) error {
+	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
 		sql, err := expandFailed(ctx, tx, schema, sql)
 		if err != nil {
 			return err
@@ -94,7 +94,7 @@ where messages > 0`
 func BlockerOf(ctx context.Context, pool *pgxpool.Pool, schema string, m *failures.Message) (*Blocker, error) {
 	var b Blocker
 	sql := strings.ReplaceAll(blockerOfSQL, "{table}", pgx.Identifier{schema, "failed_messages"}.Sanitize())
-	err := readOnly(ctx, pool, func(tx pgx.Tx) error {
+	err := pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, sql, pgx.QueryExecModeDescribeExec, m.Subscriber, m.ID, SampleSize).
 			Scan(&b.Subscriber, &b.ID, &b.Reason, &b.Error, &b.Blocked.N, &b.Blocked.AtLeast)
 	})

@@ -17,8 +17,13 @@ import (
 // ErrNotScheduled is wrapped by [CancelEvent] if no scheduled event has the ID.
 var ErrNotScheduled = errors.New("no scheduled event has this ID: it may have become due, or have been canceled already")
 
-const recordCancelSQL = `insert into %s (actor, action, subscriber_id, message_id, note)
-values (coalesce(nullif($1::text, ''), current_user::text), 'cancel', $2::text, '', $3::text)`
+// Record adds an action that concerns no single message to the history. An empty actor means the database role.
+func Record(ctx context.Context, tx pgx.Tx, schema, actor, action, subscriber, note string) error {
+	_, err := tx.Exec(ctx, `insert into `+pgx.Identifier{schema, "operator_actions"}.Sanitize()+` (actor, action, subscriber_id, message_id, note)
+values (coalesce(nullif($1::text, ''), current_user::text), $2::text, $3::text, '', $4::text)`,
+		pgx.QueryExecModeExec, plaintext.Short(actor, 200), action, subscriber, note)
+	return err
+}
 
 // CancelEvent deletes the scheduled events with this ID, and records that in the history. An empty actor
 // means the database role. If the ID is invalid, the error wraps outbox.ErrInvalid.
@@ -26,8 +31,7 @@ func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, actor, not
 	if err := migrations.CheckFeature(ctx, pool, schema, "outbox_scheduled"); err != nil {
 		return err
 	}
-	begin := pgx.TxOptions{BeginQuery: "begin isolation level read committed; set local lock_timeout = '5s'; select " + pgtx.DurableSQL}
-	return pgx.BeginTxFunc(ctx, pool, begin, func(tx pgx.Tx) error {
+	return pgtx.Durably(ctx, pool, func(tx pgx.Tx) error {
 		canceled, err := outbox.Writer{Schema: schema}.Cancel(ctx, tx, id)
 		if err != nil {
 			return err
@@ -35,9 +39,8 @@ func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, actor, not
 		if !canceled {
 			return fmt.Errorf("event %.100q: %w", id, ErrNotScheduled)
 		}
-		sql := fmt.Sprintf(recordCancelSQL, pgx.Identifier{schema, "operator_actions"}.Sanitize())
-		note = plaintext.Short(fmt.Sprintf("scheduled event %q: %s", id, note), 2000)
-		_, err = tx.Exec(ctx, sql, pgx.QueryExecModeExec, plaintext.Short(actor, 200), outbox.Subscriber, note)
+		note := plaintext.Short(fmt.Sprintf("scheduled event %q: %s", id, note), 2000)
+		err = Record(ctx, tx, schema, actor, "cancel", outbox.Subscriber, note)
 		return pgtx.WithRemedy(err, schema, pgtx.HistoryGrants)
 	})
 }

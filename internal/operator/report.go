@@ -71,7 +71,7 @@ func (r Report) read(ctx context.Context, pool *pgxpool.Pool, schema string, f m
 		return r, err
 	}
 	sql = strings.ReplaceAll(sql, "%s", pgx.Identifier{schema}.Sanitize()) + fmt.Sprint(" limit ", maxRows+1)
-	err := readOnly(ctx, pool, func(tx pgx.Tx) error {
+	err := pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, sql, append([]any{pgx.QueryExecModeDescribeExec}, args...)...) // binary results, no named statement
 		if err != nil {
 			return err
@@ -104,16 +104,9 @@ func (r Report) truncate() Report {
 	return r
 }
 
-// readOnly runs f in a read-only transaction that does not queue behind a migration's lock.
-func readOnly(ctx context.Context, pool *pgxpool.Pool, f func(pgx.Tx) error) error {
-	return pgtx.WithConn(ctx, pool, func(conn *pgxpool.Conn) error {
-		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{BeginQuery: "begin read only; set local lock_timeout = '1s'"}, f)
-	})
-}
-
 // Now returns the time by the database's clock.
 func Now(ctx context.Context, pool *pgxpool.Pool) (now time.Time, err error) {
-	err = readOnly(ctx, pool, func(tx pgx.Tx) error {
+	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, "select now()", pgx.QueryExecModeDescribeExec).Scan(&now)
 	})
 	return now, err

@@ -82,7 +82,7 @@ func ReadTrace(ctx context.Context, pool *pgxpool.Pool, schema, query string, pa
 	if page < 1 || page > 1_000_000 {
 		return t, ErrPage
 	}
-	err = readOnly(ctx, pool, func(tx pgx.Tx) error {
+	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
 		tables, err := readTraceTables(ctx, tx, schema)
 		if err != nil {
 			return err

@@ -24,7 +24,7 @@ type traceTables struct {
 func readTraceTables(ctx context.Context, tx pgx.Tx, schema string) (traceTables, error) {
 	t := traceTables{schema: pgx.Identifier{schema}.Sanitize()}
 	// The planner ignores the cost of fetching out-of-line terms, and could prefer to scan the timeline.
-	if _, err := tx.Exec(ctx, "set local jit = off; set local enable_seqscan = off"); err != nil {
+	if _, err := tx.Exec(ctx, "set local enable_seqscan = off"); err != nil {
 		return t, err
 	}
 	optional := []string{"timeline", "discarded_messages", "outbox", "outbox_scheduled", "webhook_deliveries", "steps", "redeliveries", "operator_actions"}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/timeline"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
@@ -32,7 +33,7 @@ from generate_series(1, $1::int / 100) i`, records)
 	t.Logf("lookup among %d records: %v", records, time.Since(began))
 	require.NoError(t, err)
 	require.Equal(t, wanted.Operation, found.Operations[0].ID)
-	require.NoError(t, readOnly(ctx, db.Pool, func(tx pgx.Tx) error {
+	require.NoError(t, pgtx.ReadOnly(ctx, db.Pool, func(tx pgx.Tx) error {
 		tables, err := readTraceTables(ctx, tx, db.Schema)
 		for sql, args := range map[string][]any{
 			tables.searchSQL():  {"E-2", timeline.Term("E-2"), []byte("E-2")},

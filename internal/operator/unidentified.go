@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
 // unidentifiedPrefix begins the placeholder ID of a message that arrived without an ID. Unlike the
@@ -37,7 +38,7 @@ func BulkRetryWarning(ctx context.Context, pool *pgxpool.Pool, schema string, f 
 	if f.Reasons == nil { // the default of RetryAll, which does not apply once IDs is set
 		f.Reasons = []consumer.Reason{consumer.ReasonFailed, consumer.ReasonPermanent}
 	}
-	err = readOnly(ctx, pool, func(tx pgx.Tx) error {
+	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, `select array(select message_id from `+pgx.Identifier{schema, "failed_messages"}.Sanitize()+`
 where starts_with(message_id, $1) and reason::text = any ($2::text[]) and $3 in ('', subscriber_id) limit $4)`,
 			pgx.QueryExecModeDescribeExec, unidentifiedPrefix, f.Reasons, f.Subscriber, maxIDs).Scan(&f.IDs)

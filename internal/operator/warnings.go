@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -65,7 +66,7 @@ func SubscriberWarning(ctx context.Context, pool *pgxpool.Pool, schema, name str
 		return ""
 	}
 	var known []string
-	err := readOnly(ctx, pool, func(tx pgx.Tx) (err error) {
+	err := pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) (err error) {
 		known, err = layout.Subscribers(ctx, tx, schema)
 		return err
 	})

@@ -35,7 +35,7 @@ order by start`
 // must be whole minutes. The result is nil if the table is missing or the role may not read it.
 func ReadActivity(ctx context.Context, pool *pgxpool.Pool, schema, subscriber string, width time.Duration, n int) (all []Interval, err error) {
 	const table = "worker_activity"
-	err = readOnly(ctx, pool, func(tx pgx.Tx) error {
+	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
 		catalog, err := pgtx.ReadCatalog(ctx, tx, schema, table)
 		if err != nil || !catalog.Can("select", table) {
 			return err

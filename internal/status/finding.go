@@ -3,6 +3,8 @@ package status
 import (
 	"slices"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/heartbeat"
 )
 
 // Level is the severity of a finding.
@@ -75,6 +77,29 @@ func (s *Status) add(f Finding) {
 	}
 }
 
+// addWait records f if work has waited too long since the given time. The zero time means that none waits.
+func (s *Status) addWait(since time.Time, f Finding) {
+	if !since.IsZero() {
+		f.Level = maxWait[f.Code].level(s.At.Sub(since))
+		s.add(f)
+	}
+}
+
+// maxWait has the limits of the findings that are judged by how long something has lasted.
+var maxWait = map[Code]limits{
+	BacklogGrowing:  {heartbeat.MinWait, 5 * time.Minute},
+	EventsWaiting:   {time.Minute, 5 * time.Minute},
+	WebhooksWaiting: {time.Minute, 5 * time.Minute},
+	RetriesOverdue:  {critical: 15 * time.Minute},
+	KeyPostponed:    {warning: heartbeat.MinWait},
+	OpenSteps:       {warning: 15 * time.Minute},
+	Orphans:         {warning: 15 * time.Minute},
+	RequestsPending: {warning: time.Hour},
+	Paused:          {warning: time.Hour},
+	VacuumHeld:      {warning: time.Hour},
+	RetentionIdle:   {warning: 48 * time.Hour},
+}
+
 // limits are the ages from which a wait is a warning, and critical. Zero means never.
 type limits struct{ warning, critical time.Duration }
 
@@ -88,7 +113,7 @@ func (l limits) level(age time.Duration) Level {
 	return OK
 }
 
-// The thresholds of the findings.
+// The other thresholds.
 const (
 	// grace is how long a subscriber may have no worker after a clean stop, or a worker may wait for a
 	// dependency. It covers a restart and a rebalance.
@@ -103,13 +128,4 @@ const (
 	minFailures     = 10
 	// minWork is how long a backlog must take to handle. A shorter one is not the cause of old timestamps.
 	minWork = 10 * time.Second
-
-	waitingWarning  = time.Minute
-	waitingCritical = 5 * time.Minute
-	retriesOverdue  = 15 * time.Minute
-	pauseWarning    = time.Hour
-	stepsWarning    = 15 * time.Minute
-	requestsWarning = time.Hour
-	vacuumWarning   = time.Hour
-	cleanerWarning  = 48 * time.Hour
 )

@@ -99,48 +99,27 @@ func (s *Subscriber) State() string {
 	return "ok"
 }
 
-// WorkersText formats Running.
-func (s *Subscriber) WorkersText() string {
-	if s.Unknown() {
-		return "unknown"
+// Figures are the columns of a subscriber that may be unknown, formatted for display.
+type Figures struct{ Workers, Rate, Lag, Delay, Failing string }
+
+// Figures formats the figures of s. Delay names the partition if only one is late.
+func (s *Subscriber) Figures() Figures {
+	f := Figures{Workers: "unknown", Rate: "-", Lag: "-", Delay: "-", Failing: "-"}
+	if !s.Unknown() {
+		f.Workers = Number(int64(s.Running))
 	}
-	return Number(int64(s.Running))
+	if s.Running > 0 {
+		f.Rate = Rate(s.Rate)
+		f.Delay = Span(seconds(s.DelaySeconds)) + s.onlyDelayed()
+		f.Failing = percent(s.FailureRatio)
+	}
+	if s.Lag != nil {
+		f.Lag = Number(*s.Lag)
+	}
+	return f
 }
 
-// RateText formats Rate.
-func (s *Subscriber) RateText() string {
-	if s.Running == 0 {
-		return "-"
-	}
-	return Rate(s.Rate)
-}
-
-// LagText formats Lag, or the waiting events of a destination.
-func (s *Subscriber) LagText() string {
-	switch {
-	case s.IsDestination():
-		return s.Waiting.Count.String()
-	case s.Lag == nil:
-		return "-"
-	}
-	return Number(*s.Lag)
-}
-
-// DelayText formats DelaySeconds, and names the partition if only one is late.
-func (s *Subscriber) DelayText() string {
-	if s.Running == 0 && s.Waiting.N == 0 {
-		return "-"
-	}
-	return Span(seconds(s.DelaySeconds)) + s.onlyDelayed()
-}
-
-// FailingText formats FailureRatio.
-func (s *Subscriber) FailingText() string {
-	if s.Running == 0 {
-		return "-"
-	}
-	return fmt.Sprintf("%.0f%%", 100*s.FailureRatio)
-}
+func percent(ratio float64) string { return fmt.Sprintf("%.0f%%", 100*ratio) }
 
 // Age formats how long before s.At the time t was, or returns "-" if t is zero.
 func (s *Status) Age(t time.Time) string {

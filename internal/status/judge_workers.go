@@ -10,20 +10,12 @@ import (
 	"github.com/ackafter/ackafter/internal/plaintext"
 )
 
-// noun returns the word for a worker of this subscriber.
-func (j *subscriberJudge) noun() string {
-	if j.IsDestination() {
-		return "dispatcher"
-	}
-	return "worker"
-}
-
 // others returns the suffix for a finding that describes one of n workers.
 func (j *subscriberJudge) others(n int) string {
 	if n == 1 {
 		return ""
 	}
-	return fmt.Sprintf(" (%d of %d %ss are affected)", n, j.Running, j.noun())
+	return fmt.Sprintf(" (%d of %d %ss are affected)", n, j.Running, j.words.worker)
 }
 
 // ending describes how w ended, and what to do about it.
@@ -51,7 +43,7 @@ func (j *subscriberJudge) missingWorkers() {
 	last := j.Workers[0]
 	if last.Presence != Stopped || !(j.Idle() || j.Paused() || j.now.Sub(last.SeenAt) < grace) {
 		text, advice := j.ending(last)
-		j.add(Critical, NoWorkers, fmt.Sprintf("no %s is running: the last one, %s", j.noun(), text), advice)
+		j.add(Critical, NoWorkers, fmt.Sprintf("no %s is running: the last one, %s", j.words.worker, text), advice)
 	}
 }
 
@@ -80,9 +72,9 @@ func (j *subscriberJudge) crashes() {
 		level = Critical
 	}
 	text, advice := j.ending(crashed[0])
-	subject := "a " + j.noun()
+	subject := "a " + j.words.worker
 	if len(crashed) > 1 {
-		subject = fmt.Sprintf("%d %ss have crashed in %s: the latest", len(crashed), j.noun(), Span(crashPeriod))
+		subject = fmt.Sprintf("%d %ss have crashed in %s: the latest", len(crashed), j.words.worker, Span(crashPeriod))
 	}
 	j.add(level, WorkerLost, subject+", "+text, advice)
 }
@@ -95,13 +87,9 @@ func (j *subscriberJudge) hungHandlers() {
 	if len(hung) == 0 {
 		return
 	}
-	call := "handler"
-	if j.IsDestination() {
-		call = "publisher"
-	}
 	worst := slices.MaxFunc(hung, func(a, b Worker) int { return cmp.Compare(a.Hung.Seconds, b.Hung.Seconds) })
 	text := fmt.Sprintf("a %s is hung on %s: a call for %.100q has not returned within %s",
-		call, worst.Process(), worst.Hung.MessageID, Span(seconds(worst.Hung.Seconds)))
+		j.words.call, worst.Process(), worst.Hung.MessageID, Span(seconds(worst.Hung.Seconds)))
 	j.add(Critical, HandlerHung, text+j.others(len(hung)), "Check what it calls. `kill -QUIT` prints the stacks and ends the process.")
 }
 
@@ -131,7 +119,7 @@ func (j *subscriberJudge) blockedWorkers() {
 		if consumer.State(w.State) == consumer.Paused {
 			condition = "waiting" // an operator's pause has its own finding
 		}
-		text := fmt.Sprintf("the %s on %s has been %s for %s: %s", j.noun(), w.Process(), condition, Span(seconds(w.StateSeconds)), w.Reason)
+		text := fmt.Sprintf("the %s on %s has been %s for %s: %s", j.words.worker, w.Process(), condition, Span(seconds(w.StateSeconds)), w.Reason)
 		j.add(level, WorkerBlocked, text+j.others(len(blocked)), "It continues by itself when that wait ends. If it does not, its log names the cause.")
 	} else if holding := filter(j.alive(), func(w Worker) bool { return w.Unstored > 0 }); len(holding) > 0 {
 		text := fmt.Sprintf("the worker on %s holds a message that it can neither process nor set aside", holding[0].Process())

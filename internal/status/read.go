@@ -1,12 +1,12 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"maps"
+	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -20,8 +20,8 @@ import (
 // not read. The error wraps migrations.ErrOutdated if the schema has no inbox.
 func Read(ctx context.Context, pool *pgxpool.Pool, schema string) (*Status, error) {
 	return read(ctx, pool, schema, (*reader).workers, (*reader).pauses, (*reader).knownSubscribers, (*reader).unreported,
-		(*reader).setAside, (*reader).postponed, (*reader).events, (*reader).webhooks, (*reader).steps, (*reader).retention,
-		(*reader).orphans, (*reader).pendingRequests, (*reader).rewinds, (*reader).vacuum)
+		(*reader).setAside, (*reader).postponed, (*reader).events, (*reader).webhooks, (*reader).unfinished, (*reader).retention,
+		(*reader).rewinds, (*reader).vacuum)
 }
 
 // ReadWorkers is like [Read], but reads only what heartbeats and pauses show.
@@ -29,48 +29,46 @@ func ReadWorkers(ctx context.Context, pool *pgxpool.Pool, schema string) (*Statu
 	return read(ctx, pool, schema, (*reader).workers, (*reader).pauses, (*reader).unreported)
 }
 
-// reader collects a Status in one transaction.
+// reader collects a Status in one transaction. The first error aborts that transaction, so the reader
+// keeps it, and runs no further query.
 type reader struct {
-	tx          pgx.Tx
-	schema      string
-	catalog     pgtx.Catalog
-	layout      layout.Layout
-	status      Status
-	subscribers map[string]*Subscriber
+	tx      pgx.Tx
+	schema  string
+	catalog pgtx.Catalog
+	layout  layout.Layout
+	status  *Status
+	err     error
 }
 
-func read(ctx context.Context, pool *pgxpool.Pool, schema string, parts ...func(*reader, context.Context) error) (*Status, error) {
-	var r *reader
-	err := readOnly(ctx, pool, func(tx pgx.Tx) error {
-		r = &reader{tx: tx, schema: schema, subscribers: map[string]*Subscriber{}}
-		if err := r.begin(ctx); err != nil {
-			return err
-		}
+func read(ctx context.Context, pool *pgxpool.Pool, schema string, parts ...func(*reader, context.Context)) (*Status, error) {
+	// The lists are not null in JSON.
+	s := &Status{Subscribers: []*Subscriber{}, Destinations: []*Subscriber{}, Webhooks: []Webhooks{}, Retention: Retention{Cleaners: []Worker{}}}
+	err := pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
+		r := &reader{tx: tx, schema: schema, status: s}
+		r.err = r.begin(ctx)
+		r.each(ctx, nowSQL, nil, []any{&s.At}, nil)
 		for _, part := range parts {
-			if err := part(r, ctx); err != nil {
-				return err
-			}
+			part(r, ctx)
 		}
-		return nil
+		return r.err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read the status: %w", pgtx.WithRemedy(err, schema, pgtx.ViewerGrants))
 	}
-	return r.finish(), nil
+	if len(s.Unreadable) > 0 {
+		s.add(Finding{Level: Note, Code: Incomplete, Subject: "status", Text: "this role cannot read all rows of " + strings.Join(s.Unreadable, ", "),
+			Advice: "`ackafter grants ROLE --uses viewer` prints the privileges."})
+	}
+	s.judge()
+	return s, nil
 }
 
-// readOnly runs f in a transaction that does not queue behind a migration's lock. Compiling the
-// queries would take longer than running them, and only an index skips the empty pages of a bloated table.
-func readOnly(ctx context.Context, pool *pgxpool.Pool, f func(pgx.Tx) error) error {
-	const begin = "begin isolation level read committed read only; set local lock_timeout = '1s'; set local jit = off; set local enable_seqscan = off"
-	return pgtx.WithConn(ctx, pool, func(conn *pgxpool.Conn) error {
-		return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{BeginQuery: begin}, f)
-	})
-}
+// nowSQL also makes the later queries use indexes, because only those skip the empty pages of a bloated table.
+const nowSQL = `select now() from pg_catalog.set_config('enable_seqscan', 'off', true)`
 
 func (r *reader) begin(ctx context.Context) (err error) {
 	r.catalog, err = pgtx.ReadCatalog(ctx, r.tx, r.schema, "workers", "worker_activity", "pauses", "processed_messages", "failed_messages",
-		"outbox", "outbox_scheduled", "webhook_deliveries", "steps", "step_uses", "api_idempotency", "retention", "checkpoints")
+		"outbox", "outbox_scheduled", "webhook_deliveries", "steps", "step_uses", "api_idempotency", "retention", "operator_actions", "checkpoints")
 	if err != nil {
 		return err
 	}
@@ -78,15 +76,12 @@ func (r *reader) begin(ctx context.Context) (err error) {
 		return fmt.Errorf("schema %q: %w: run `ackafter migrate`, or choose another schema", r.schema, migrations.ErrOutdated)
 	}
 	r.layout, err = layout.Read(ctx, r.tx, r.schema)
-	if err != nil {
-		return err
-	}
-	return r.each(ctx, "select now()", nil, []any{&r.status.At}, func() {})
+	return err
 }
 
 // canRead reports whether table is installed and readable, and records it if it is only installed.
 func (r *reader) canRead(table string) bool {
-	if !r.catalog.HasTable(table) {
+	if r.err != nil || !r.catalog.HasTable(table) {
 		return false
 	}
 	readable := r.catalog.Can("select", table) && !r.catalog.Filtered(table)
@@ -96,51 +91,34 @@ func (r *reader) canRead(table string) bool {
 	return readable
 }
 
-// each runs sql, in which {schema} stands for the schema, and calls f after scanning each row into dest.
-func (r *reader) each(ctx context.Context, sql string, args, dest []any, f func()) error {
+var tableName = regexp.MustCompile(`\{schema\}\.(\w+)`)
+
+// each runs sql, in which {schema} stands for the schema, unless the role cannot read one of its tables.
+// It scans each row into dest, and then calls f if that is not nil.
+func (r *reader) each(ctx context.Context, sql string, args, dest []any, f func()) {
+	unreadable := func(match []string) bool { return !r.canRead(match[1]) }
+	if r.err != nil || slices.ContainsFunc(tableName.FindAllStringSubmatch(sql, -1), unreadable) {
+		return
+	}
 	sql = strings.ReplaceAll(sql, "{schema}", pgx.Identifier{r.schema}.Sanitize())
 	rows, _ := r.tx.Query(ctx, sql, append([]any{pgx.QueryExecModeDescribeExec}, args...)...) // binary results, no named statement
-	_, err := pgx.ForEachRow(rows, dest, func() error {
-		f()
+	_, r.err = pgx.ForEachRow(rows, dest, func() error {
+		if f != nil {
+			f()
+		}
 		return nil
 	})
-	return err
 }
 
+// subscriber returns the subscriber or destination with this name, which it adds if necessary.
 func (r *reader) subscriber(name string) *Subscriber {
-	if r.subscribers[name] == nil {
-		r.subscribers[name] = &Subscriber{Name: name, Workers: []Worker{}}
+	list := &r.status.Subscribers
+	if _, ok := Destination(name); ok {
+		list = &r.status.Destinations
 	}
-	return r.subscribers[name]
-}
-
-func (r *reader) finish() *Status {
-	s := &r.status
-	s.Subscribers = []*Subscriber{} // not null in JSON
-	s.Destinations = []*Subscriber{}
-	s.Webhooks = append([]Webhooks{}, s.Webhooks...)
-	s.Retention.Cleaners = append([]Worker{}, s.Retention.Cleaners...)
-	for _, name := range slices.Sorted(maps.Keys(r.subscribers)) {
-		sub := r.subscribers[name]
-		sub.addUp(s.At)
-		if sub.IsDestination() {
-			s.Destinations = append(s.Destinations, sub)
-		} else {
-			s.Subscribers = append(s.Subscribers, sub)
-		}
+	i, found := slices.BinarySearchFunc(*list, name, func(s *Subscriber, name string) int { return cmp.Compare(s.Name, name) })
+	if !found {
+		*list = slices.Insert(*list, i, &Subscriber{Name: name, Workers: []Worker{}})
 	}
-	if len(s.Unreadable) > 0 {
-		s.add(Finding{Level: Note, Code: Incomplete, Subject: "status", Text: "this role cannot read all rows of " + strings.Join(s.Unreadable, ", "),
-			Advice: "`ackafter grants ROLE --uses viewer` prints the privileges."})
-	}
-	s.judge()
-	return s
-}
-
-// orZero returns the time of a nullable column.
-func orZero(t *time.Time) time.Time {
-	if t == nil {
-		return time.Time{}
-	}
-	return *t
+	return (*list)[i]
 }

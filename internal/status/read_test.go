@@ -139,13 +139,14 @@ create role viewer; grant usage on schema %s to viewer; grant select on all tabl
 	db.MustExec(t, "vacuum analyze %s.workers")
 	require.Greater(t, db.Int(t, "select pg_relation_size('%s.workers') / 8192"), 20)
 	var pages int
-	require.NoError(t, readOnly(ctx, viewer, func(tx pgx.Tx) error {
-		const fetched = "select pg_stat_get_xact_blocks_fetched('{schema}.workers'::regclass)"
+	_, err = read(ctx, viewer, db.Schema, func(r *reader, ctx context.Context) {
+		fetched := db.SQL("select pg_stat_get_xact_blocks_fetched('%s.workers'::regclass)")
 		var before int
-		r := &reader{tx: tx, schema: db.Schema}
-		return errors.Join(r.each(ctx, fetched, nil, []any{&before}, func() {}),
-			r.each(ctx, workersSQL, nil, make([]any, 9), func() {}),
-			r.each(ctx, fetched, nil, []any{&pages}, func() { pages -= before }))
-	}))
+		r.each(ctx, fetched, nil, []any{&before}, nil)
+		r.workers(ctx)
+		r.each(ctx, fetched, nil, []any{&pages}, func() { pages -= before })
+	})
+	require.NoError(t, err)
+	require.Positive(t, pages)
 	require.LessOrEqual(t, pages, 2, "the empty pages are skipped")
 }

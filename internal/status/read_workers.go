@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
 	"slices"
 	"time"
 
@@ -20,18 +19,15 @@ from {schema}.workers order by subscriber_id, id`
 // maxEnded is how many ended workers of a subscriber are kept.
 const maxEnded = 100
 
-func (r *reader) workers(ctx context.Context) error {
+func (r *reader) workers(ctx context.Context) {
 	if !r.catalog.HasTable("workers") {
 		r.status.add(Finding{Level: Note, Code: Incomplete, Subject: "status",
 			Text: "workers are unknown, because the table for heartbeats is not installed", Advice: "Run `ackafter migrate`."})
 	}
-	if !r.canRead("workers") {
-		return nil
-	}
 	var row Worker
 	var report []byte
 	dest := []any{&row.Subscriber, &row.ID, &row.Kind, &row.Host, &row.PID, &row.Version, &row.StartedAt, &row.SeenAt, &report}
-	err := r.each(ctx, workersSQL, nil, dest, func() {
+	r.each(ctx, workersSQL, nil, dest, func() {
 		w := row
 		_ = json.Unmarshal(report, &w.Report) // a field of another type, from a later version, stays zero
 		w.upgrade()
@@ -43,10 +39,9 @@ func (r *reader) workers(ctx context.Context) error {
 		sub := r.subscriber(w.Subscriber)
 		sub.Workers = append(sub.Workers, w)
 	})
-	for _, sub := range r.subscribers {
+	for _, sub := range r.status.All() {
 		sub.sortWorkers()
 	}
-	return err
 }
 
 // upgrade derives from a report of version 0.4.0 what later versions measure.
@@ -120,38 +115,25 @@ func (s *Subscriber) addUp(now time.Time) {
 	}
 }
 
-func (r *reader) pauses(ctx context.Context) error {
-	if !r.canRead("pauses") {
-		return nil
-	}
+func (r *reader) pauses(ctx context.Context) {
 	var name string
 	var p heartbeat.Pause
 	const sql = `select subscriber_id, topic, reason, actor, paused_at from {schema}.pauses order by subscriber_id, topic`
-	return r.each(ctx, sql, nil, []any{&name, &p.Topic, &p.Reason, &p.Actor, &p.Since}, func() {
+	r.each(ctx, sql, nil, []any{&name, &p.Topic, &p.Reason, &p.Actor, &p.Since}, func() {
 		sub := r.subscriber(name)
 		sub.Pauses = append(sub.Pauses, p)
 	})
 }
 
-const subscribersSQL = `with recursive names (name) as (select min(subscriber_id) from {schema}.processed_messages
-	union all
-	select (select min(subscriber_id) from {schema}.processed_messages where subscriber_id > name) from names where name is not null)
-select name from names where name is not null`
-
 // knownSubscribers adds the subscribers that have handled messages, with or without heartbeats.
-func (r *reader) knownSubscribers(ctx context.Context) error {
-	if !r.canRead("processed_messages") {
-		return nil
+func (r *reader) knownSubscribers(ctx context.Context) {
+	var names []string
+	if r.canRead("processed_messages") {
+		names, r.err = layout.Subscribers(ctx, r.tx, r.schema)
 	}
-	if r.layout.Distributed {
-		names, err := layout.Subscribers(ctx, r.tx, r.schema)
-		for _, name := range names {
-			r.subscriber(name)
-		}
-		return err
+	for _, name := range names {
+		r.subscriber(name)
 	}
-	var name string
-	return r.each(ctx, subscribersSQL, nil, []any{&name}, func() { r.subscriber(name) })
 }
 
 // recentlyHandledSQL reads the last pages of processed_messages, which has no index on its time. New rows
@@ -165,17 +147,17 @@ group by subscriber_id`
 
 // unreported finds the subscribers that still handle messages after their last heartbeat. That happens
 // when a deployment is rolled back to a version without heartbeats.
-func (r *reader) unreported(ctx context.Context) error {
+func (r *reader) unreported(ctx context.Context) {
 	ended := func(sub *Subscriber) bool { return sub != nil && sub.Running == 0 && len(sub.Workers) > 0 }
-	if !slices.ContainsFunc(slices.Collect(maps.Values(r.subscribers)), ended) || r.layout.Remote || !r.canRead("processed_messages") {
-		return nil
+	if !slices.ContainsFunc(r.status.All(), ended) || r.layout.Remote {
+		return
 	}
 	var name string
 	var handled time.Time
 	table := pgx.Identifier{r.schema, "processed_messages"}.Sanitize()
-	return r.each(ctx, recentlyHandledSQL, []any{table}, []any{&name, &handled}, func() {
+	r.each(ctx, recentlyHandledSQL, []any{table}, []any{&name, &handled}, func() {
 		// A worker that was killed may have handled messages until its next heartbeat was due.
-		if sub := r.subscribers[name]; ended(sub) {
+		if sub := r.status.Find(name); ended(sub) {
 			sub.Unreported = handled.Sub(sub.Workers[0].SeenAt) > sub.Workers[0].Timeout()
 		}
 	})

@@ -30,14 +30,12 @@ func decisionAdvice(subscriber, flag string) string {
 }
 
 // rewinds reports gaps, and timers that wait for a replay.
-func (r *reader) rewinds(ctx context.Context) error {
-	if !r.catalog.Allows(checkpointtable.ReadGrants) {
-		return nil
+func (r *reader) rewinds(ctx context.Context) {
+	if r.err != nil || !r.catalog.Allows(checkpointtable.ReadGrants) {
+		return
 	}
 	rows, uptime, err := checkpointtable.Read(ctx, r.tx, r.schema)
-	if err != nil {
-		return err
-	}
+	r.err = err
 	for _, hold := range checkpoint.Holds(rows, uptime) {
 		r.status.add(holdFinding(hold))
 	}
@@ -52,7 +50,6 @@ func (r *reader) rewinds(ctx context.Context) error {
 			})
 		}
 	}
-	return nil
 }
 
 func holdFinding(hold checkpoint.Hold) Finding {

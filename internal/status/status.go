@@ -5,7 +5,7 @@
 // long work has waited (delay), whether any succeeds (progress), whether workers run, and whether vacuum
 // is held back. Texts are not escaped. The JSON form is the output of `ackafter status --json`.
 //
-// To add a finding, add its [Code], and list a method of reader in [Read] that calls Status.add. The CLI,
+// To add a finding, add its [Code], and list a method of reader in [Read] that calls Status.addWait. The CLI,
 // the web UI and the alerts need no change.
 package status
 

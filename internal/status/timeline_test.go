@@ -139,7 +139,6 @@ func (s *service) status() *Status {
 		sub.Workers = append(sub.Workers, w)
 	}
 	sub.sortWorkers()
-	sub.addUp(time.Now())
 	status := &Status{At: time.Now(), Subscribers: []*Subscriber{sub}}
 	status.judge()
 	return status

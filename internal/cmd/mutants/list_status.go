@@ -26,7 +26,7 @@ var statusMutants = []mutant{
 	{"status: a start that waits is not reported", "internal/status/judge_workers.go",
 		"return w.Reason != \"\" && seconds", "return false && seconds", "./internal/status", "TestStartThatFails"},
 	{"status: the empty pages of workers are read", "internal/status/read.go",
-		"set local enable_seqscan = off", "set local enable_indexscan = off; set local enable_bitmapscan = off", "./internal/status", "TestOldSnapshot"},
+		"set_config('enable_seqscan', 'off', true)", "set_config('enable_indexscan', 'off', true), set_config('enable_bitmapscan', 'off', true) b", "./internal/status", "TestOldSnapshot"},
 	{"heartbeats: an old snapshot does not slow them", "internal/heartbeat/heartbeat.go",
 		"h.vacuumHeld = reply.VacuumHeld", "h.vacuumHeld = false", "./internal/heartbeat", "TestCostOfAnHour"},
 	{"logs: repeated lines are not sampled", "internal/logsample/logsample.go",

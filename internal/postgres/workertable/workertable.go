@@ -10,6 +10,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,22 +29,20 @@ import (
 // probeInterval is how often a Store looks for tables or privileges that it lacks.
 const probeInterval = 10 * time.Second
 
-// maxTextBytes bounds each text in a row.
-const maxTextBytes = 500
+// maxTextBytes bounds each text in a row. The topic of a pause must fit, because status compares it.
+const maxTextBytes = 1000
 
 const (
-	probeSQL = `select relname, pg_catalog.has_table_privilege(c.oid, 'select'),
-	pg_catalog.has_table_privilege(c.oid, 'insert') and pg_catalog.has_table_privilege(c.oid, 'update')
-		and pg_catalog.has_table_privilege(c.oid, 'delete')
-from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-where nspname = $1::name and relname in ('workers', 'worker_activity', 'pauses')`
+	// probeSQL lists the tables that the role may use. A worker only reads pauses.
+	probeSQL = `select relname from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+where nspname = $1::name and relname in ('workers', 'worker_activity', 'pauses') and pg_catalog.has_table_privilege(c.oid, 'select')
+	and (relname = 'pauses' or pg_catalog.has_table_privilege(c.oid, 'insert')
+		and pg_catalog.has_table_privilege(c.oid, 'update') and pg_catalog.has_table_privilege(c.oid, 'delete'))`
 
 	// An old snapshot leaves empty pages behind, which only an index skips.
 	settings = `pg_catalog.set_config('synchronous_commit', 'off', true), pg_catalog.set_config('lock_timeout', '10ms', true),
 	pg_catalog.set_config('statement_timeout', '2s', true), pg_catalog.set_config('enable_seqscan', 'off', true),
 	pg_catalog.set_config('jit', 'off', true)`
-
-	settingsSQL = `select ` + settings
 
 	// It includes the settings, so that a heartbeat without a report is one statement.
 	pausesSQL = `select coalesce(json_agg(json_build_object('topic', topic, 'reason', reason, 'actor', actor, 'since', paused_at) order by topic), '[]'),
@@ -90,25 +90,21 @@ from oldest where age > (select age(xmin) from {schema}.worker_activity where mi
 type Store struct {
 	budget *pgtx.Budget
 	schema string
-	expand *strings.Replacer
 
-	access access
-	probed time.Time // zero if access must be read again
+	usable map[string]bool // the result of probeSQL
+	probed time.Time       // zero if it must be read again
 }
-
-// access is what the schema and the role's privileges allow.
-type access struct{ pauses, report, activity bool }
 
 // New returns a Store. It does not connect.
 func New(pool *pgxpool.Pool, schema string) *Store {
-	return &Store{budget: pgtx.BudgetOf(pool), schema: schema, expand: strings.NewReplacer("{schema}", pgx.Identifier{schema}.Sanitize())}
+	return &Store{budget: pgtx.BudgetOf(pool), schema: schema}
 }
 
 // Exchange implements heartbeat.Store. It skips what the tables or the role's privileges do not allow.
 func (s *Store) Exchange(ctx context.Context, b heartbeat.Beat) (reply heartbeat.Reply, err error) {
-	complete := s.access == access{pauses: true, report: true, activity: true}
-	probe := s.probed.IsZero() || (!complete && time.Since(s.probed) >= probeInterval)
-	if !probe && s.access == (access{}) {
+	const allTables = 3
+	probe := s.probed.IsZero() || (len(s.usable) < allTables && time.Since(s.probed) >= probeInterval)
+	if !probe && len(s.usable) == 0 {
 		return heartbeat.Reply{PausesRead: true}, nil
 	}
 	err = s.budget.WithSpareConn(ctx, func(pooled *pgxpool.Conn) (err error) {
@@ -132,35 +128,22 @@ func (s *Store) probe(ctx context.Context, conn *pgconn.PgConn) error {
 	if result.Err != nil {
 		return fmt.Errorf("look for the table workers: %w", result.Err)
 	}
-	s.access = access{}
+	s.usable = map[string]bool{}
 	for _, row := range result.Rows {
-		canRead := string(row[1]) == "t"
-		canWrite := string(row[2]) == "t"
-		switch string(row[0]) {
-		case "pauses":
-			s.access.pauses = canRead
-		case "workers":
-			s.access.report = canRead && canWrite
-		case "worker_activity":
-			s.access.activity = canRead && canWrite
-		}
+		s.usable[string(row[0])] = true
 	}
 	s.probed = time.Now()
 	return nil
 }
 
 func (s *Store) exchange(ctx context.Context, conn *pgconn.PgConn, b heartbeat.Beat) (reply heartbeat.Reply, err error) {
+	subscriber := b.Identity.Subscriber
 	// The pauses come first, so that they are read even if the report cannot be stored.
-	statements := []statement{{settingsSQL, nil}}
-	if s.access.pauses {
-		statements[0] = statement{pausesSQL, texts(b.Identity.Subscriber)}
-	}
-	if s.access.report && !b.SkipReport {
-		statements = append(statements, statement{reportSQL, reportArgs(b)})
-	}
-	results, err := s.transact(ctx, conn, statements)
+	results, err := s.transact(ctx, conn,
+		statement{s.usable["pauses"], pausesSQL, texts(subscriber)},
+		statement{s.usable["workers"] && !b.SkipReport, reportSQL, reportArgs(b)})
 	switch {
-	case !s.access.pauses:
+	case !s.usable["pauses"]:
 		reply.PausesRead = true
 	case len(results) > 0 && len(results[0].Rows) == 1:
 		reply.PausesRead = json.Unmarshal(results[0].Rows[0][0], &reply.Pauses) == nil
@@ -171,81 +154,58 @@ func (s *Store) exchange(ctx context.Context, conn *pgconn.PgConn, b heartbeat.B
 
 	// These statements touch rows that workers share. They have their own transaction, so that a
 	// conflict does not cost the heartbeat.
-	statements = s.maintenance(b)
-	if len(statements) > 0 {
-		_, err = s.transact(ctx, conn, append([]statement{{settingsSQL, nil}}, statements...))
-	}
-	if b.Expire && s.access.activity {
-		results, _ = s.transact(ctx, conn, []statement{{settingsSQL, nil}, {HoldSQL, nil}}) // the role may not read the views
-		reply.VacuumHeld = len(results) == 2 && len(results[1].Rows) == 1
-	}
-	reply.ActivityStored = err == nil && b.Activity != heartbeat.Activity{}
+	a, charts := b.Activity, s.usable["worker_activity"]
+	_, err = s.transact(ctx, conn,
+		statement{s.usable["workers"] && b.Expire, expireWorkersSQL, texts(subscriber)},
+		statement{charts && b.Expire, expireActivitySQL, nil},
+		statement{charts && (b.Expire || a != heartbeat.Activity{}), activitySQL,
+			texts(subscriber, fmt.Sprint(a.Handled), fmt.Sprint(a.Failed), fmt.Sprint(a.PartitionLagSeconds), fmt.Sprint(a.QueueLag))})
+	reply.ActivityStored = err == nil && a != heartbeat.Activity{}
+
+	results, _ = s.transact(ctx, conn, statement{charts && b.Expire, HoldSQL, nil}) // the role may not read the views
+	reply.VacuumHeld = len(results) == 2 && len(results[1].Rows) == 1
 	if pgerr.IsContention(err) {
 		return reply, nil
 	}
 	return reply, err
 }
 
-func (s *Store) maintenance(b heartbeat.Beat) (statements []statement) {
-	if b.Expire && s.access.report {
-		statements = append(statements, statement{expireWorkersSQL, texts(b.Identity.Subscriber)})
-	}
-	if b.Expire && s.access.activity {
-		statements = append(statements, statement{expireActivitySQL, nil})
-	}
-	if a := b.Activity; (a != heartbeat.Activity{} || b.Expire) && s.access.activity {
-		args := texts(b.Identity.Subscriber, fmt.Sprint(a.Handled), fmt.Sprint(a.Failed), fmt.Sprint(a.PartitionLagSeconds), fmt.Sprint(a.QueueLag))
-		statements = append(statements, statement{activitySQL, args})
-	}
-	return statements
-}
-
 type statement struct {
-	sql  string
-	args [][]byte
+	wanted bool
+	sql    string
+	args   [][]byte
 }
 
-// transact runs statements in one implicit transaction and one round trip. It returns the results
-// up to the first error.
-func (s *Store) transact(ctx context.Context, conn *pgconn.PgConn, statements []statement) ([]*pgconn.Result, error) {
+// transact runs the settings and the wanted statements, if there are any, in one implicit transaction and
+// one round trip. It returns the results up to the first error.
+func (s *Store) transact(ctx context.Context, conn *pgconn.PgConn, statements ...statement) ([]*pgconn.Result, error) {
+	statements = slices.DeleteFunc(statements, func(st statement) bool { return !st.wanted })
+	if len(statements) == 0 {
+		return nil, nil
+	}
 	var batch pgconn.Batch
+	if statements[0].sql != pausesSQL {
+		batch.ExecParams("select "+settings, nil, nil, nil, nil)
+	}
 	for _, st := range statements {
-		batch.ExecParams(s.expand.Replace(st.sql), st.args, nil, nil, nil)
+		batch.ExecParams(strings.ReplaceAll(st.sql, "{schema}", pgx.Identifier{s.schema}.Sanitize()), st.args, nil, nil, nil)
 	}
 	return conn.ExecBatch(ctx, &batch).ReadAll()
 }
 
+var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+// reportArgs makes every text of the report storable, whichever field it is in.
 func reportArgs(b heartbeat.Beat) [][]byte {
-	r := b.Report
-	r.Reason = storable(r.Reason)
-	r.LastError = storable(r.LastError)
-	r.Streams = storableList(r.Streams)
-	r.Delayed = storableList(r.Delayed)
-	r.Subscriptions = storableList(r.Subscriptions)
-	r.Longest = storableCall(r.Longest)
-	r.Hung = storableCall(r.Hung)
-	if r.Stuck != nil {
-		r.Stuck = &heartbeat.Head{Stream: storable(r.Stuck.Stream), MessageID: storable(r.Stuck.MessageID), Seconds: r.Stuck.Seconds}
-	}
-	report, _ := json.Marshal(r) // cannot fail: its numbers are finite
+	report, _ := json.Marshal(b.Report) // cannot fail: its numbers are finite
+	report = jsonString.ReplaceAllFunc(report, func(quoted []byte) []byte {
+		var text string
+		_ = json.Unmarshal(quoted, &text)
+		quoted, _ = json.Marshal(storable(text))
+		return quoted
+	})
 	id := b.Identity
-	return texts(id.Subscriber, id.ID, string(id.Kind), storable(id.Host), strconv.Itoa(id.PID), storable(id.Version), r.State, string(report))
-}
-
-func storableList(texts []string) (list []string) {
-	for _, text := range texts {
-		list = append(list, storable(text))
-	}
-	return list
-}
-
-func storableCall(c *heartbeat.Call) *heartbeat.Call {
-	if c == nil {
-		return nil
-	}
-	call := *c
-	call.MessageID = storable(call.MessageID)
-	return &call
+	return texts(id.Subscriber, id.ID, string(id.Kind), storable(id.Host), strconv.Itoa(id.PID), storable(id.Version), b.Report.State, string(report))
 }
 
 func storable(text string) string {

@@ -147,7 +147,7 @@ func TestStoppedWorkerStaysStopped(t *testing.T) {
 	stopped.Report.Reason = "\x00\xff" + strings.Repeat("é", 10_000)
 	mustExchange(t, s, stopped)
 	mustExchange(t, s, beat("a", "running"))
-	require.Equal(t, 1, db.Int(t, "select count(*) from %s.workers where state = 'stopped' and length(report ->> 'reason') < 500"))
+	require.Equal(t, 1, db.Int(t, "select count(*) from %s.workers where state = 'stopped' and length(report ->> 'reason') < 1000"))
 }
 
 func TestOldRowsExpire(t *testing.T) {

@@ -1,0 +1,97 @@
+package status
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
+	"github.com/ackafter/ackafter/internal/postgres/workertable"
+	"github.com/ackafter/ackafter/internal/recovery"
+)
+
+// postponedSQL finds the blocked message that has waited longest behind a postponed one.
+const postponedSQL = `select head.message_id, b.message_id, b.failed_at
+from (select message_id, message_key, failed_at from {schema}.failed_messages
+	where subscriber_id = $1::text and reason = 'behind' order by failed_at limit 100) b,
+lateral (select message_id, reason, error from {schema}.failed_messages
+	where subscriber_id = $1::text and message_key is not null and sha256(message_key) = sha256(b.message_key) order by sequence limit 1) head
+where head.reason = 'waiting' and not starts_with(head.error, $2::text) order by b.failed_at limit 1`
+
+// dependencySQL finds the oldest message that waits for a dependency of its handler.
+const dependencySQL = `select message_id, error, failed_at
+from (select message_id, error, failed_at from {schema}.failed_messages
+	where subscriber_id = $1::text and reason = 'waiting' order by failed_at limit 1000) oldest
+where starts_with(error, $2::text) order by failed_at limit 1`
+
+// postponed reports a long wait for a dependency, and a handler that may be waiting for a message that
+// cannot arrive before it stops waiting.
+func (r *reader) postponed(ctx context.Context) {
+	s := r.status
+	for _, sub := range s.All() {
+		if sub.SetAside.Postponed.N == 0 || sub.Paused() {
+			continue
+		}
+		var head, blocked, cause string
+		var since time.Time
+		args := []any{sub.Name, recovery.DependencyPrefix}
+		r.each(ctx, dependencySQL, args, []any{&head, &cause, &since}, func() {
+			s.addWait(since, Finding{Code: KeyPostponed, Subscriber: sub.Name,
+				Text:   fmt.Sprintf("message %.100q has waited for a dependency for %s: %.300q", head, s.Age(since), strings.TrimPrefix(cause, recovery.DependencyPrefix)),
+				Advice: "The handler reports an outage. Restore that dependency, and the messages continue by themselves."})
+		})
+		r.each(ctx, postponedSQL, args, []any{&head, &blocked, &since}, func() {
+			s.addWait(since, Finding{Code: KeyPostponed, Subscriber: sub.Name,
+				Text:   fmt.Sprintf("message %.100q is postponed, and %.100q with the same key has waited behind it for %s", head, blocked, s.Age(since)),
+				Advice: "If the first waits for the second, neither can succeed: give them different keys, or let the handler accept either order."})
+		})
+	}
+}
+
+const (
+	// openStepsSQL leaves out a running call, unless it only repeats one that is older than $2.
+	openStepsSQL = `select started_at from {schema}.steps
+where finished_at is null and ((busy_until < now()) is not false or started_at < now() - $2::interval) order by started_at`
+
+	pendingRequestsSQL = `select created_at from {schema}.api_idempotency
+where state = 'pending' and created_at <= now() - $2::interval order by created_at`
+)
+
+// unfinished reports external calls and requests that lack their outcome. It omits the orphans of
+// releases that record no uses, because finding those takes a scan.
+func (r *reader) unfinished(ctx context.Context) {
+	s := r.status
+	// sql selects since when each row has waited. text is a format for their number and the age of the oldest.
+	count := func(code Code, subject, sql, singular, plural, text, advice string) (q Queue) {
+		sql = `select count(*), min(since), count(*) = $1::int8 from (` + sql + ` limit $1::int8) waiting (since) having count(*) > 0`
+		r.each(ctx, sql, []any{countBudget, maxWait[code].warning}, []any{&q.N, &q.Oldest, &q.AtLeast}, nil)
+		text = fmt.Sprintf(text, counted(q.Count, singular, plural), s.Age(q.Oldest))
+		s.addWait(q.Oldest, Finding{Code: code, Subject: subject, Text: text, Advice: advice})
+		return q
+	}
+	s.OpenSteps = count(OpenSteps, "steps", openStepsSQL, "external call has", "external calls have",
+		"%s an unknown outcome, the oldest for %s", "List them with `ackafter steps`.")
+
+	orphansSQL := `select r.finished_at ` + steprow.SQL{Schema: "{schema}", Catalog: r.catalog}.Unused() + ` and r.finished_at <= now() - $2::interval`
+	count(Orphans, "steps", orphansSQL, "external call has", "external calls have",
+		"%s taken effect without committed work, the oldest %s ago", "List them with `ackafter steps orphans`.")
+
+	count(RequestsPending, "requests", pendingRequestsSQL, "request was", "requests were",
+		"%s accepted with 202 and not finished, the oldest %s ago", "List them with `ackafter requests`.")
+}
+
+func (r *reader) vacuum(ctx context.Context) {
+	var allowed bool
+	r.each(ctx, `select has_table_privilege('pg_catalog.pg_stat_activity', 'select')`, nil, []any{&allowed}, nil)
+	if !allowed {
+		return
+	}
+	var holder string
+	var since time.Time
+	r.each(ctx, workertable.HoldSQL, nil, []any{&holder, &since}, func() {
+		r.status.addWait(since, Finding{Code: VacuumHeld, Subject: "vacuum",
+			Text:   holder + " has held it back for at least " + r.status.Age(since) + ", so tables grow and queries slow down",
+			Advice: "Unless it is a backup, end the transaction, drop the unused slot, or stop the standby's query."})
+	})
+}
