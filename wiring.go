@@ -14,7 +14,9 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/heartbeat"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/workertable"
 	"github.com/ackafter/ackafter/internal/validate"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/retention"
@@ -66,10 +68,15 @@ func (w *wiring) run(ctx context.Context, r registrations) error {
 			stop()
 		}
 	}()
-	if err := w.build(ctx, r); err != nil {
+	consumers, err := w.runnerConfigs(ctx, r.consumers)
+	if err == nil {
+		err = w.build(ctx, r, consumers)
+	}
+	if err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
+		w.reportFailedStart(ctx, consumers, r.publishers, err)
 		return err
 	}
 	w.logSettings(ctx)
@@ -77,12 +84,26 @@ func (w *wiring) run(ctx context.Context, r registrations) error {
 	return consumer.RunAll(ctx, w.runnables...)
 }
 
-func (w *wiring) build(ctx context.Context, r registrations) error {
-	if err := r.validate(); err != nil {
-		return err
+// reportFailedStart stores the last heartbeat of the parts that will now not run, so that `ackafter status`
+// shows cause. It skips a part with its own inbox or pool, which may report to another database.
+func (w *wiring) reportFailedStart(ctx context.Context, consumers []consumer.Config[pgx.Tx], publishers []outbox.Config, cause error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	store := workertable.New(w.conns.pool, w.cfg.Schema)
+	for _, c := range consumers {
+		if c.Inbox == nil && c.Subscriber != "" {
+			_, _ = store.Exchange(ctx, heartbeat.FailedStart(heartbeat.Runner, c.Subscriber, cause)) // Run returns cause in any case
+		}
 	}
-	consumers, err := w.runnerConfigs(ctx, r.consumers)
-	if err != nil {
+	for _, p := range publishers {
+		if p.Pool == nil && p.Schema == w.cfg.Schema {
+			_, _ = store.Exchange(ctx, heartbeat.FailedStart(heartbeat.Dispatcher, dispatcherName(p.Destination), cause))
+		}
+	}
+}
+
+func (w *wiring) build(ctx context.Context, r registrations, consumers []consumer.Config[pgx.Tx]) error {
+	if err := r.validate(); err != nil {
 		return err
 	}
 	publishers := slices.Clone(r.publishers)

@@ -56,6 +56,11 @@ type Beat struct {
 	Expire bool
 }
 
+// FailedStart returns the only heartbeat of a component that could not be started because of err.
+func FailedStart(kind Kind, subscriber string, err error) Beat {
+	return Beat{Identity: newIdentity(kind, subscriber), Report: Report{Sample: Sample{State: Stopped, Reason: err.Error()}}}
+}
+
 // Reply is the result of one exchange.
 type Reply struct {
 	// Pauses is sorted by topic. It is valid only if PausesRead is set.
