@@ -60,8 +60,8 @@ values ('billing', $1, 'runner', '', 0, '', 'stopped', now() - interval '1 min',
 	}
 
 	scripts := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(page(t, personalDataPage), -1)
-	require.Len(t, scripts, 2)
-	find, erase := scripts[0][1], scripts[1][1]
+	require.Len(t, scripts, 3)
+	find, erase, eraseKeys := scripts[0][1], scripts[1][1], scripts[2][1]
 	run := func(script, person string) string {
 		file := filepath.Join(t.TempDir(), "script.sql")
 		require.NoError(t, os.WriteFile(file, []byte(script), 0o600))
@@ -84,6 +84,27 @@ values ('billing', $1, 'runner', '', 0, '', 'stopped', now() - interval '1 min',
 		assert.Equal(t, consumer.Duplicate, verdict)
 		return err
 	}))
+
+	const cem, dee = "cem@example.com", "dee@example.com"
+	for _, person := range []string{cem, dee} {
+		storeDiscardedMessage(t, db, person, person)
+		require.NoError(t, request(t, keys, person, person))
+		require.NoError(t, charge(t, db, person, func() string { return "ch_1" }))
+		_, err := db.Exec(t.Context(), `with
+a as (insert into ackafter.begun_attempts (subscriber_id, message_id, attempts, runner) values ('billing', $1::text, 1, '')),
+b as (insert into ackafter.redeliveries values ('billing', $1::text, 1, now())),
+c as (insert into ackafter.webhook_receipts (source, message_id, payload_hash) values ('shop', $1::text, '')),
+d as (insert into ackafter.step_uses (call_key, state, committed, scope_id) values ('key', 'done', false, $1::text))
+insert into ackafter.entity_versions (subscriber_id, entity, version) values ('billing', $1::text, 1)`, person)
+		require.NoError(t, err)
+	}
+	ofDee := run(find, dee)
+	run(erase, cem)
+	require.Contains(t, run(find, cem), "processed_messages|1")
+	run(eraseKeys, cem)
+	run(eraseKeys, "")
+	require.NotRegexp(t, `\|[1-9]`, run(find, cem))
+	require.Equal(t, ofDee, run(find, dee))
 }
 
 // storeDiscardedMessage leaves a message about person that has failed, was edited, and was discarded.
