@@ -6,7 +6,10 @@ import (
 	"net/http"
 
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/outbox"
+	"github.com/ackafter/ackafter/workers"
 )
 
 const unchanged = "Nothing was changed."
@@ -36,7 +39,13 @@ func toHTTPError(err error) *httpError {
 		return &httpError{http.StatusConflict, "Another operator has edited the message", unchanged + " Reload the message and review it."}
 	case errors.Is(err, failures.ErrBusy):
 		return &httpError{http.StatusConflict, "The message is locked", unchanged + " A worker, an operator or a migration holds a lock. Try again in a moment."}
-	case errors.Is(err, failures.ErrCursor):
+	case errors.Is(err, operator.ErrNotScheduled):
+		return &httpError{http.StatusNotFound, "The event is not scheduled", unchanged + "\n\n" + err.Error()}
+	case errors.Is(err, workers.ErrUnknown):
+		return &httpError{http.StatusNotFound, "Unknown subscriber", unchanged + "\n\n" + err.Error()}
+	case errors.Is(err, workers.ErrNotPaused), errors.Is(err, workers.ErrRunning):
+		return &httpError{http.StatusConflict, "Nothing was changed", err.Error()}
+	case errors.Is(err, failures.ErrCursor), errors.Is(err, operator.ErrPage), errors.Is(err, outbox.ErrInvalid), errors.Is(err, workers.ErrInvalid):
 		return badRequest(err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return &httpError{http.StatusGatewayTimeout, "The database timed out", err.Error()}

@@ -66,8 +66,24 @@ type Handler struct {
 
 // route holds the handlers for one path. A returned error is rendered as an error page.
 type route struct {
-	get, post func(http.ResponseWriter, *http.Request) error
+	get, post handlerFunc
 	long      bool // exports and bulk changes get a multiple of Config.Timeout
+}
+
+type (
+	handlerFunc   func(http.ResponseWriter, *http.Request) error
+	filterHandler func(http.ResponseWriter, *http.Request, failures.Filter) error
+)
+
+// filtered passes the filter in the URL to next.
+func filtered(next filterHandler) handlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		f, err := operator.Filter(r.URL.Query(), time.Now())
+		if err != nil {
+			return badRequest(err)
+		}
+		return next(w, r, f)
+	}
 }
 
 // New returns a Handler, or an error that lists every invalid field of cfg. It does not connect. The
@@ -94,20 +110,20 @@ func New(pool *pgxpool.Pool, cfg Config) (*Handler, error) {
 		return nil, err
 	}
 	h.routes = map[string]route{
-		"":            {get: h.groups},
+		"":            {get: filtered(h.groups)},
 		"messages":    h.messages("Failed messages", store.List),
 		"discarded":   h.messages("Discarded messages", store.ListDiscarded),
-		"overview":    {get: h.overview},
+		"overview":    {get: filtered(h.overview)},
 		"workers":     {get: h.workers},
 		"pause":       h.control("pause"),
 		"resume":      h.control("resume"),
 		"retire":      h.control("retire"),
 		"stale":       h.reports("Stale", operator.SkippedVersions),
 		"trace":       {get: h.trace},
-		"discard-all": {get: h.confirmDiscardAll, post: h.discardAll, long: true},
-		"restore-all": {get: h.confirmRestoreAll, post: h.restoreAll, long: true},
-		"export":      {get: h.export, long: true},
-		"retry-all":   {get: h.confirmRetryAll, post: h.retryAll, long: true},
+		"discard-all": {get: selected(h.confirmDiscardAll), post: selected(h.discardAll), long: true},
+		"restore-all": {get: selected(h.confirmRestoreAll), post: selected(h.restoreAll), long: true},
+		"export":      {get: filtered(h.export), long: true},
+		"retry-all":   {get: filtered(h.confirmRetryAll), post: filtered(h.retryAll), long: true},
 		"find":        {get: h.find},
 		"message":     {get: h.message, post: h.change},
 		"body":        {get: h.download},

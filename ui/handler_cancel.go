@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/outbox"
 )
 
 func (h *Handler) confirmCancel(w http.ResponseWriter, r *http.Request) error {
@@ -18,13 +17,7 @@ func (h *Handler) cancel(w http.ResponseWriter, r *http.Request) error {
 	if note == "" {
 		return badRequest(errors.New("enter a reason for the history"))
 	}
-	err := operator.CancelEvent(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"), h.actor(r), note)
-	switch {
-	case errors.Is(err, operator.ErrNotScheduled):
-		return &httpError{http.StatusNotFound, "The event is not scheduled", unchanged + "\n\n" + err.Error()}
-	case errors.Is(err, outbox.ErrInvalid):
-		return badRequest(err)
-	case err != nil:
+	if err := operator.CancelEvent(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"), h.actor(r), note); err != nil {
 		return err
 	}
 	return redirect(w, "outbox")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"strconv"
 	"time"
@@ -26,15 +25,6 @@ type groupTotals struct {
 	Oldest, Newest    time.Time
 }
 
-func (h *Handler) groupTotals(r *http.Request) (failures.Filter, groupTotals, error) {
-	f, err := operator.Filter(r.URL.Query(), time.Now())
-	if err != nil {
-		return f, groupTotals{}, badRequest(err)
-	}
-	groups, err := h.store.Groups(r.Context(), f)
-	return f, totalsOf(groups), err
-}
-
 func totalsOf(groups []failures.Group) groupTotals {
 	o := groupTotals{Groups: groups, Capped: len(groups) == failures.MaxGroups}
 	for i, g := range groups {
@@ -50,11 +40,12 @@ func totalsOf(groups []failures.Group) groupTotals {
 	return o
 }
 
-func (h *Handler) groups(w http.ResponseWriter, r *http.Request) error {
-	f, o, err := h.groupTotals(r)
+func (h *Handler) groups(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+	groups, err := h.store.Groups(r.Context(), f)
 	if err != nil {
 		return err
 	}
+	o := totalsOf(groups)
 	o.Causes, err = operator.Causes(r.Context(), h.pool, h.cfg.Schema, f, o.Groups)
 	if err != nil {
 		return err
@@ -67,70 +58,16 @@ func (h *Handler) groups(w http.ResponseWriter, r *http.Request) error {
 
 // messages returns a route that pages through the result of read.
 func (h *Handler) messages(title string, read func(context.Context, failures.Filter, failures.ListOptions) (failures.Page, error)) route {
-	return route{get: func(w http.ResponseWriter, r *http.Request) error {
-		f, err := operator.Filter(r.URL.Query(), time.Now())
-		if err != nil {
-			return badRequest(err)
-		}
+	return route{get: filtered(func(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
 		list, err := read(r.Context(), f, failures.ListOptions{Limit: 50, After: failures.Cursor(r.URL.Query().Get("after"))})
 		if err != nil {
 			return err
 		}
 		return h.render(w, r, page{Template: "messages", Title: title, Tab: "failed", Data: list})
-	}}
+	})}
 }
 
-// confirmRetryAll shows how many messages match. Its form excludes messages that fail afterwards.
-func (h *Handler) confirmRetryAll(w http.ResponseWriter, r *http.Request) error {
-	f, o, err := h.groupTotals(r)
-	if err != nil {
-		return err
-	}
-	if o.Capped {
-		o.Newest = time.Now()
-	}
-	if end := o.Newest.Add(time.Microsecond); f.FailedBefore.IsZero() || end.Before(f.FailedBefore) {
-		f.FailedBefore = end
-	}
-	dryRun, err := h.store.RetryAll(r.Context(), f, failures.RetryOptions{DryRun: true})
-	if err != nil {
-		return err
-	}
-	warning, err := operator.BulkRetryWarning(r.Context(), h.pool, h.cfg.Schema, f)
-	if err != nil {
-		return err
-	}
-	action := link("retry-all", r.URL.Query(), "since", f.FailedSince.Format(time.RFC3339Nano), "before", f.FailedBefore.Format(time.RFC3339Nano),
-		"ignore-case", "true")
-	return h.render(w, r, page{Template: "confirm", Title: "Retry messages", Tab: "failed", Data: struct {
-		Messages        int64
-		Filter          failures.Filter
-		Action, Warning string
-	}{dryRun.Messages, f, action, warning}})
-}
-
-func (h *Handler) retryAll(w http.ResponseWriter, r *http.Request) error {
-	f, err := operator.Filter(r.URL.Query(), time.Now())
-	if err != nil {
-		return badRequest(err)
-	}
-	f.IgnoreCase = r.URL.Query().Get("ignore-case") == "true" // set by the confirmation page; a script matches case
-	done, err := h.store.As(h.actor(r)).RetryAll(r.Context(), f, failures.RetryOptions{})
-	if err != nil && done.Messages > 0 {
-		return &httpError{http.StatusServiceUnavailable, "The retry was interrupted",
-			fmt.Sprintf("%s messages were queued for retry. Retry again for the rest.\n\n%v", status.Number(done.Messages), err)}
-	}
-	if err != nil {
-		return err
-	}
-	return redirect(w, "./?retried="+strconv.FormatInt(done.Messages, 10))
-}
-
-func (h *Handler) export(w http.ResponseWriter, r *http.Request) error {
-	f, err := operator.Filter(r.URL.Query(), time.Now())
-	if err != nil {
-		return badRequest(err)
-	}
+func (h *Handler) export(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
 	if _, err := h.store.List(r.Context(), f, failures.ListOptions{Limit: 1}); err != nil {
 		return err // fail before the download starts
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
@@ -27,17 +26,13 @@ type overview struct {
 	Sample int64
 }
 
-func (h *Handler) overview(w http.ResponseWriter, r *http.Request) error {
+func (h *Handler) overview(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
 	ctx := r.Context()
 	ranges := chartRanges()
 	o := overview{Ranges: ranges, Range: cmp.Or(r.URL.Query().Get("range"), "24h")}
 	i := slices.IndexFunc(ranges, func(c chartRange) bool { return c.Name == o.Range })
 	if i < 0 {
 		return badRequest(errors.New("the range must be 1h, 24h, 7d or 30d"))
-	}
-	f, err := operator.Filter(r.URL.Query(), time.Now())
-	if err != nil {
-		return badRequest(err)
 	}
 	s, err := status.Read(ctx, h.pool, h.cfg.Schema)
 	if err != nil {

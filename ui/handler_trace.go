@@ -2,7 +2,6 @@ package ui
 
 import (
 	"cmp"
-	"errors"
 	"net/http"
 	"strconv"
 
@@ -13,9 +12,7 @@ func (h *Handler) trace(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query().Get("q")
 	n, _ := strconv.Atoi(cmp.Or(r.URL.Query().Get("page"), "1")) // ReadTrace rejects the result of an error
 	found, err := operator.ReadTrace(r.Context(), h.pool, h.cfg.Schema, query, n)
-	if errors.Is(err, operator.ErrPage) {
-		return badRequest(err)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	return h.renderTrace(w, r, query, found)

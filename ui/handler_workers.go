@@ -2,7 +2,6 @@ package ui
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"strings"
 	"time"
@@ -72,15 +71,7 @@ func (h *Handler) controlForm(w http.ResponseWriter, r *http.Request) error {
 func (h *Handler) control(action string) route {
 	return route{get: h.controlForm, post: func(w http.ResponseWriter, r *http.Request) error {
 		target := workers.Target{Subscriber: r.URL.Query().Get("subscriber"), Topic: strings.TrimSpace(r.FormValue("topic"))}
-		err := h.applyControl(r, action, target)
-		switch {
-		case errors.Is(err, workers.ErrUnknown):
-			return &httpError{http.StatusNotFound, "Unknown subscriber", unchanged + "\n\n" + err.Error()}
-		case errors.Is(err, workers.ErrNotPaused), errors.Is(err, workers.ErrRunning):
-			return &httpError{http.StatusConflict, "Nothing was changed", err.Error()}
-		case errors.Is(err, workers.ErrInvalid):
-			return badRequest(err)
-		case err != nil:
+		if err := h.applyControl(r, action, target); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), confirmTimeout)

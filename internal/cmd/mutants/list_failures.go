@@ -7,7 +7,7 @@ var failuresMutants = []mutant{
 		"s.revision != present[0]:", "false:", "./failures", "ConcurrentEdits"},
 	{"operators: a processed redelivery is restored", "failures/bulk.go",
 		"where p.processed_at <= d.discarded_at or", "where true or", "./failures", "RestoreAllAfter"},
-	{"operators: an empty selection discards everything", "ui/handler_discard.go",
+	{"operators: an empty selection discards everything", "ui/handler_bulk.go",
 		`r.Form.Has("selected")`, "false", "./ui", "OnlyWhatWasConfirmed"},
 	{"operation: tenants share a step scope", "internal/operation/origin/origin.go",
 		`"request", tenant, name`, `"request", name`, "./operation", "RequestStarts"},

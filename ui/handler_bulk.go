@@ -1,0 +1,136 @@
+package ui
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/status"
+)
+
+// confirmation is the data of the page that precedes a bulk change.
+type confirmation struct {
+	Verb            string
+	Messages        int64
+	Counts          []failures.Count
+	Filter          failures.Filter
+	Action, Warning string
+}
+
+// rowValue identifies a message in a checkbox. It is escaped because forms alter line breaks.
+func rowValue(subscriber, id string) string {
+	return url.QueryEscape(subscriber) + "/" + url.QueryEscape(id)
+}
+
+// selected is like filtered, but narrows the filter to the checked rows if the form has any.
+func selected(next filterHandler) handlerFunc {
+	return filtered(func(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+		if err := r.ParseForm(); err != nil {
+			return badRequest(err)
+		}
+		if r.Form.Has("selected") {
+			f.Messages = []failures.Match{} // no checked row selects nothing
+		}
+		for _, value := range r.Form["row"] {
+			subscriber, id, _ := strings.Cut(value, "/")
+			subscriber, _ = url.QueryUnescape(subscriber) // empty after an error
+			id, _ = url.QueryUnescape(id)
+			if subscriber == "" || id == "" || !pgtext.Valid(subscriber) || !pgtext.Valid(id) {
+				return badRequest(errors.New("a selected row is malformed: select the messages again"))
+			}
+			f.Messages = append(f.Messages, failures.Match{Subscriber: subscriber, ID: id})
+		}
+		return next(w, r, f)
+	})
+}
+
+// confirm shows the page that precedes a bulk change, after count has completed it. It fixes the times of
+// the filter, so that confirming affects no later messages.
+func (h *Handler) confirm(w http.ResponseWriter, r *http.Request, c confirmation, count func(*confirmation) error) error {
+	now, err := operator.Now(r.Context(), h.pool)
+	if err != nil {
+		return err
+	}
+	f := &c.Filter
+	if f.FailedBefore.IsZero() || now.Before(f.FailedBefore) {
+		f.FailedBefore = now
+	}
+	c.Action = link(strings.ToLower(c.Verb)+"-all", r.URL.Query(),
+		"since", f.FailedSince.Format(time.RFC3339Nano), "before", f.FailedBefore.Format(time.RFC3339Nano))
+	if err := count(&c); err != nil {
+		return err
+	}
+	template := "discard"
+	if c.Verb == "Retry" {
+		template = "confirm"
+	}
+	return h.render(w, r, page{Template: template, Title: c.Verb + " messages", Tab: "failed", Data: c})
+}
+
+func (h *Handler) confirmRetryAll(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+	return h.confirm(w, r, confirmation{Verb: "Retry", Filter: f}, func(c *confirmation) error {
+		dryRun, err := h.store.RetryAll(r.Context(), c.Filter, failures.RetryOptions{DryRun: true})
+		if err != nil {
+			return err
+		}
+		c.Messages = dryRun.Messages
+		c.Action += "&ignore-case=true"
+		c.Warning, err = operator.BulkRetryWarning(r.Context(), h.pool, h.cfg.Schema, c.Filter)
+		return err
+	})
+}
+
+func (h *Handler) confirmDiscardAll(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+	return h.confirm(w, r, confirmation{Verb: "Discard", Filter: f}, func(c *confirmation) (err error) {
+		c.Warning = operator.StepsWarning(r.Context(), h.store, c.Filter)
+		c.Counts, err = h.store.Count(r.Context(), c.Filter)
+		c.Messages, err = operator.Total(c.Counts, err)
+		return err
+	})
+}
+
+func (h *Handler) confirmRestoreAll(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+	return h.confirm(w, r, confirmation{Verb: "Restore", Filter: f}, func(c *confirmation) (err error) {
+		c.Counts, err = h.store.CountDiscarded(r.Context(), c.Filter)
+		c.Messages, err = operator.Total(c.Counts, err)
+		return err
+	})
+}
+
+func (h *Handler) retryAll(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+	f.IgnoreCase = r.URL.Query().Get("ignore-case") == "true" // set by the confirmation page; a script matches case
+	done, err := h.store.As(h.actor(r)).RetryAll(r.Context(), f, failures.RetryOptions{})
+	return reportChange(w, "retried", done.Messages, err)
+}
+
+func (h *Handler) discardAll(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+	note := strings.TrimSpace(r.PostForm.Get("note"))
+	if note == "" || !pgtext.Valid(note) {
+		return badRequest(errors.New("enter a reason as plain text for the history"))
+	}
+	n, err := h.store.As(h.actor(r)).DiscardAll(r.Context(), f, note)
+	return reportChange(w, "discarded", n, err)
+}
+
+func (h *Handler) restoreAll(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+	n, err := h.store.As(h.actor(r)).RestoreAll(r.Context(), f)
+	return reportChange(w, "restored", n, err)
+}
+
+func reportChange(w http.ResponseWriter, changed string, n int64, err error) error {
+	switch {
+	case err == nil:
+		return redirect(w, link("./", nil, changed, strconv.FormatInt(n, 10)))
+	case n == 0:
+		return err
+	}
+	return &httpError{http.StatusServiceUnavailable, "The change was interrupted",
+		fmt.Sprintf("%s messages were %s. Repeat the action for the rest.\n\n%v", status.Number(n), changed, err)}
+}
