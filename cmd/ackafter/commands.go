@@ -149,10 +149,6 @@ func status(read operator.Reporter) func(context.Context, *invocation) error {
 		if err := c.open(ctx); err != nil {
 			return err
 		}
-		r, err := read(ctx, c.pool, c.schema)
-		if err != nil {
-			return err
-		}
-		return c.print(r, func(t *printer) { printReport(t, r) })
+		return c.printReport(read(ctx, c.pool, c.schema))
 	}
 }

@@ -23,7 +23,7 @@ func discard(ctx context.Context, c *invocation) error {
 		if *revision != "" {
 			return usagef("--revision needs an ID")
 		}
-		warnAboutSteps(ctx, c, f)
+		c.warn(operator.StepsWarning(ctx, c.store, f))
 		return changeAll(ctx, c, f, *yes, "discarded", c.store.Count, func(ctx context.Context, f failures.Filter) (int64, error) {
 			return c.store.DiscardAll(ctx, f, *note)
 		})
@@ -32,7 +32,7 @@ func discard(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return err
 	}
-	warnAboutSteps(ctx, c, operator.Only(m))
+	c.warn(operator.StepsWarning(ctx, c.store, operator.Only(m)))
 	if err := c.store.IfRevision(cmp.Or(*revision, m.Revision())).Discard(ctx, m.Subscriber, m.ID, *note); err != nil {
 		return err
 	}
@@ -82,10 +82,4 @@ func changeAll(ctx context.Context, c *invocation, f failures.Filter, yes bool, 
 		c.notef("Messages skipped because a worker or another operator was handling them: %d", selected-n)
 	}
 	return c.print(changeResult{Messages: n}, func(t *printer) { t.linef("Messages %s: %d", changed, n) })
-}
-
-func warnAboutSteps(ctx context.Context, c *invocation, f failures.Filter) {
-	if warning := operator.StepsWarning(ctx, c.store, f); warning != "" {
-		c.notef("%s", warning)
-	}
 }

@@ -69,9 +69,7 @@ func openFiltered(ctx context.Context, c *invocation, required ...string) (failu
 	if err != nil {
 		return f, usageError{err}
 	}
-	if warning := cmp.Or(operator.SubscriberWarning(ctx, c.pool, c.schema, f.Subscriber), operator.PeriodWarning(f, time.Now())); warning != "" {
-		c.notef("%s", warning)
-	}
+	c.warn(cmp.Or(operator.SubscriberWarning(ctx, c.pool, c.schema, f.Subscriber), operator.PeriodWarning(f, time.Now())))
 	return f, nil
 }
 

@@ -191,3 +191,10 @@ func (c *invocation) print(value any, describe func(*printer)) error {
 func (c *invocation) notef(format string, args ...any) {
 	fmt.Fprintln(c.stderr, plaintext.Line(fmt.Sprintf(format, args...)))
 }
+
+// warn is like notef for a warning that is empty if it does not apply.
+func (c *invocation) warn(warning string) {
+	if warning != "" {
+		c.notef("%s", warning)
+	}
+}

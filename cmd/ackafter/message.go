@@ -48,9 +48,7 @@ func findRecords(ctx context.Context, c *invocation, subscriber string) ([]failu
 		}
 	}
 	if len(records) == 0 {
-		if warning := operator.SubscriberWarning(ctx, c.pool, c.schema, subscriber); warning != "" {
-			c.notef("%s", warning)
-		}
+		c.warn(operator.SubscriberWarning(ctx, c.pool, c.schema, subscriber))
 		return nil, fmt.Errorf("no message has the ID %.100q. %s", c.id, operator.Unknown)
 	}
 	return records, nil

@@ -44,7 +44,15 @@ func table[T any](t *printer, items []T, none string, titles []any, cells func(T
 	}
 }
 
-func printReport(t *printer, r operator.Report) {
+// printReport prints r, unless reading it has failed with err.
+func (c *invocation) printReport(r operator.Report, err error) error {
+	if err != nil {
+		return err
+	}
+	return c.print(r, func(t *printer) { t.report(r) })
+}
+
+func (t *printer) report(r operator.Report) {
 	var titles []any
 	for _, column := range r.Columns {
 		titles = append(titles, strings.ToUpper(operator.Heading(column)))

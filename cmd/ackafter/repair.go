@@ -50,9 +50,7 @@ func retry(ctx context.Context, c *invocation) error {
 
 // confirmRisk prints any warning about retrying m, and requires --yes if its failure reason is risky.
 func confirmRisk(c *invocation, m *failures.Message, yes bool) error {
-	if warning := operator.RetryWarning(m.ID); warning != "" {
-		c.notef("%s", warning)
-	}
+	c.warn(operator.RetryWarning(m.ID))
 	if operator.Risky(m.Reason) && !yes {
 		return usagef("%q is set aside as %s. %s Add --yes to retry it", m.ID, m.Reason, operator.Advice(m.Reason))
 	}
@@ -68,9 +66,7 @@ func retryAll(ctx context.Context, c *invocation, f failures.Filter, yes bool) e
 	if err != nil {
 		return err
 	}
-	if warning != "" {
-		c.notef("%s", warning)
-	}
+	c.warn(warning)
 	if yes {
 		done, err = c.store.RetryAll(ctx, f, failures.RetryOptions{})
 	}
@@ -120,7 +116,7 @@ func edit(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return fmt.Errorf("--file: %w", err)
 	}
-	warnAboutSteps(ctx, c, operator.Only(m))
+	c.warn(operator.StepsWarning(ctx, c.store, operator.Only(m)))
 	unconfirmed := confirmRisk(c, m, *yes) // report both problems, since one --yes confirms both
 	if err := validateBody(m.Body, body); err != nil && !*yes {
 		unconfirmed = errors.Join(unconfirmed, usagef("%w. Nothing was changed; add --yes to confirm", err))

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/plaintext"
@@ -32,9 +31,10 @@ func stepFlags(c *invocation) *stepRef {
 }
 
 func showSteps(ctx context.Context, c *invocation) error {
-	return status(func(ctx context.Context, pool *pgxpool.Pool, schema string) (operator.Report, error) {
-		return operator.StepsOf(ctx, pool, schema, c.id)
-	})(ctx, c)
+	if err := c.open(ctx); err != nil {
+		return err
+	}
+	return c.printReport(operator.StepsOf(ctx, c.pool, c.schema, c.id))
 }
 
 func resolveStep(ctx context.Context, c *invocation) error {

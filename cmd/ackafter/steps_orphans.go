@@ -28,11 +28,7 @@ func orphans(ctx context.Context, c *invocation) error {
 	case c.id != "":
 		return usagef("an ID selects the scope for --undo; to list its steps, use `ackafter steps show`")
 	}
-	r, err := operator.Orphans(ctx, c.pool, c.schema)
-	if err != nil {
-		return err
-	}
-	return c.print(r, func(t *printer) { printReport(t, r) })
+	return c.printReport(operator.Orphans(ctx, c.pool, c.schema))
 }
 
 // undoOrphans leaves the compensations due, because the CLI cannot call a provider.
@@ -64,5 +60,5 @@ func undoOrphans(ctx context.Context, c *invocation, minAge time.Duration) error
 		Columns: []string{"id", "scope", "step", "result", "compensation_key"},
 		Rows:    canceled,
 	}
-	return errors.Join(undoErr, c.print(r, func(t *printer) { printReport(t, r) }))
+	return errors.Join(undoErr, c.printReport(r, nil))
 }

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -37,6 +36,7 @@ const blocksSQL = `f.subscriber_id = b.subscriber_id and f.message_key is not nu
 const laneSQL = `subscriber_id, sha256(message_key) as key,
 	case when split_part(subscriber_id, '/', 1) = '` + outbox.Subscriber + `' then topic end as topic`
 
+// blockersSQL selects the blockers of the subscriber $1, or of all, those that block the most first.
 const blockersSQL = `with blocked as (select ` + laneSQL + ` from {table}
 	where reason = 'behind' and $1::text in ('', subscriber_id) limit $2::int8),
 lanes as (select subscriber_id, key, topic, count(*) as messages from blocked group by 1, 2, 3 order by 4 desc limit $3::int8)
@@ -46,14 +46,9 @@ from lanes b, lateral (select message_id, reason, left(error, 200) as error, {si
 	where ` + blocksSQL + ` order by sequence limit 1) first
 order by messages desc, 1, 2`
 
-// Blockers returns the messages that block others, those that block the most first. The empty
-// subscriber means all.
-func Blockers(ctx context.Context, pool *pgxpool.Pool, schema, subscriber string) ([]Blocker, error) {
-	scan := func(row pgx.CollectableRow) (b Blocker, err error) {
-		err = row.Scan(&b.Subscriber, &b.ID, &b.Reason, &b.Signature, &b.Error, &b.Blocked.N, &b.Blocked.AtLeast)
-		return b, err
-	}
-	return queryFailed(ctx, pool, schema, scan, blockersSQL, subscriber, SampleSize, maxBlockers)
+func scanBlocker(row pgx.CollectableRow) (b Blocker, err error) {
+	err = row.Scan(&b.Subscriber, &b.ID, &b.Reason, &b.Signature, &b.Error, &b.Blocked.N, &b.Blocked.AtLeast)
+	return b, err
 }
 
 // queryFailed returns the rows of a query on failed_messages; see expandFailed.
@@ -83,7 +78,7 @@ func expandFailed(ctx context.Context, tx pgx.Tx, schema, sql string) (string, e
 	return strings.NewReplacer("{table}", pgx.Identifier{schema, "failed_messages"}.Sanitize(), "{signature}", signature).Replace(sql), err
 }
 
-const blockerOfSQL = `select b.subscriber_id, message_id, reason, error, messages, messages = $3::int8
+const blockerOfSQL = `select b.subscriber_id, message_id, reason, '', error, messages, messages = $3::int8
 from (select ` + laneSQL + ` from {table} where subscriber_id = $1::text and message_id = $2::text) b,
 	lateral (select message_id, reason, left(error, 200) as error from {table} f where ` + blocksSQL + ` order by sequence limit 1) first,
 	lateral (select count(*) as messages from (select from {table} f where f.subscriber_id = b.subscriber_id
@@ -92,19 +87,11 @@ where messages > 0`
 
 // BlockerOf returns the message that blocks the key of m, or nil if none does. That may be m itself.
 func BlockerOf(ctx context.Context, pool *pgxpool.Pool, schema string, m *failures.Message) (*Blocker, error) {
-	var b Blocker
-	sql := strings.ReplaceAll(blockerOfSQL, "{table}", pgx.Identifier{schema, "failed_messages"}.Sanitize())
-	err := pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx, sql, pgx.QueryExecModeDescribeExec, m.Subscriber, m.ID, SampleSize).
-			Scan(&b.Subscriber, &b.ID, &b.Reason, &b.Error, &b.Blocked.N, &b.Blocked.AtLeast)
-	})
-	if errors.Is(err, pgx.ErrNoRows) || (err == nil && b.ID != m.ID && m.Reason != consumer.ReasonBehind) {
-		return nil, nil
-	}
-	if err != nil {
+	found, err := queryFailed(ctx, pool, schema, scanBlocker, blockerOfSQL, m.Subscriber, m.ID, SampleSize)
+	if len(found) == 0 || (found[0].ID != m.ID && m.Reason != consumer.ReasonBehind) {
 		return nil, err
 	}
-	return &b, nil
+	return &found[0], err
 }
 
 // Cause is a group of failed messages, with the messages that wait behind them.
@@ -121,7 +108,7 @@ func Causes(ctx context.Context, pool *pgxpool.Pool, schema string, f failures.F
 	if len(groups) == 0 {
 		return nil, nil
 	}
-	blockers, err := Blockers(ctx, pool, schema, f.Subscriber)
+	blockers, err := queryFailed(ctx, pool, schema, scanBlocker, blockersSQL, f.Subscriber, SampleSize, maxBlockers)
 	if err != nil {
 		return nil, err
 	}
