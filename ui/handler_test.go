@@ -17,7 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/operator/operatortest"
+	"github.com/ackafter/ackafter/internal/testutil/operatortest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/ui"
