@@ -52,6 +52,8 @@ type checker struct {
 	unprepared *pgxpool.Pool // Pool without prepared statements, so that it works through any pooler
 	subject    string
 	findings   []Finding
+
+	longestKeep time.Duration // among the recorded periods, if Keep is the shortest of them
 }
 
 // Check runs all checks that apply to d and returns their findings.

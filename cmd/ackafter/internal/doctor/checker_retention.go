@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,7 +78,10 @@ func (c *checker) retention(ctx context.Context) error {
 		c.addf(Note, "no retention period is set, so processed_messages grows without limit")
 		return nil
 	}
-	c.Keep = cmp.Or(c.Keep, inForce[0])
+	if c.Keep == 0 {
+		c.Keep = inForce[0]
+		c.longestKeep = inForce[len(inForce)-1]
+	}
 	c.addf(OK, "deduplication records are kept for %s", status.Span(inForce[0]))
 	return nil
 }
@@ -111,6 +113,9 @@ func (c *checker) compareRetention(broker time.Duration) {
 		c.addf(OK, "broker retention is %s, and deduplication records are kept for %s", retained, keep)
 	case c.Horizon > 0 && c.Horizon < c.Keep:
 		c.addf(OK, "broker retention is %s, but workers set aside messages older than their Horizon", retained)
+	case broker != unlimited && broker < c.longestKeep, c.Horizon > 0 && c.Horizon < c.longestKeep:
+		c.addf(Note, "broker retention is %s, and subscribers keep their deduplication records for %s to %s: "+
+			"compare with the period of this one by passing --keep", retained, keep, status.Span(c.longestKeep))
 	default:
 		c.addf(Problem, "broker retention is %s, and deduplication records are kept for only %s, so a replay takes effect twice: "+
 			"keep the records longer, or give the workers a Horizon below that", retained, keep)

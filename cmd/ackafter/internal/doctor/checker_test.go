@@ -137,6 +137,12 @@ func TestKafkaRetention(t *testing.T) {
 	}, time.Minute, 200*time.Millisecond)
 	d.Horizon = 14 * day
 	require.Regexp(t, "ok topic.*Horizon", report(t, d))
+
+	d.Horizon = 0
+	db.MustExec(t, `delete from %s.retention;
+insert into %s.retention (kind, keep) values ('subscriber:billing', '21 days'), ('subscriber:ledger', '90 days')`)
+	require.Regexp(t, "note topic.*for 21d to 90d.*--keep", report(t, d), "the topic may be that of either subscriber")
+
 	d.Horizon, d.Keep, d.Kafka.Topics = 0, 30*day, []string{topic.Name, topic.Name + "-not"}
 	require.Regexp(t, "ok topic.*kept for 30d\nproblem topic.*Unknown Topic", report(t, d))
 }
