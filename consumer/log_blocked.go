@@ -17,6 +17,6 @@ func (p *retryPoller[Tx]) logBlocked(ctx context.Context, k recovery.BlockedKey)
 	p.log.LogAttrs(ctx, slog.LevelWarn, "messages wait behind one that was set aside",
 		slog.String(attrID, k.ID), slog.Int64(attrWaiting, k.Waiting), slog.Int64("ackafter.blocked_keys", k.Keys),
 		slog.String("ackafter.reason", k.Reason), slog.String(attrError, k.Error),
-		slog.String("ackafter.remedy", "remove the cause, or discard the message instead of retrying it"),
+		slog.String("ackafter.remedy", "remove the cause and retry the message; if it can never succeed, use edit or discard instead of retry"),
 		slog.String("ackafter.command", "ackafter failures retry "+operands))
 }

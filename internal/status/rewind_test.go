@@ -2,6 +2,7 @@ package status_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,4 +58,21 @@ values ('billing', 'shop', 'orders', '', 0, 1, 10); update %s.checkpoints set `+
 			require.Equal(t, 1, db.Int(t, "select count(*) from %s.operator_actions where actor = 'on-call' and note like '% orders/0 %'"))
 		})
 	}
+}
+
+func TestHeldTimersAreNotBlamedOnTheWorkers(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.MustExec(t, `insert into %s.checkpoints (subscriber_id, group_id, topic, topic_id, partition, rewind_state)
+values ('billing', 'shop', 'orders', '', 0, 'waiting');
+insert into %s.processed_messages (subscriber_id, message_id) values ('stock', 'm');
+insert into %s.failed_messages (subscriber_id, message_id, reason, error, attempts, next_attempt_at,
+	message_type, topic, header_keys, header_values, position)
+values ('stock', 'm', 'failed', 'timeout', 1, now() - interval '1 hour', '', '', '{}', '{}', '')`)
+
+	s, err := status.Read(t.Context(), db.Pool, db.Schema)
+	require.NoError(t, err)
+	overdue := slices.IndexFunc(s.Findings, func(f status.Finding) bool { return f.Code == status.RetriesOverdue })
+	require.GreaterOrEqual(t, overdue, 0)
+	require.Contains(t, s.Findings[overdue].Advice, "ackafter rewinds list")
 }
