@@ -27,10 +27,10 @@ func (j *subscriberJudge) ending(w Worker) (text, advice string) {
 			"Start one. If it runs only at times, set MayBeIdle. If it is no longer needed, use `ackafter retire`."
 	case Failed:
 		return fmt.Sprintf("on %s, failed %s ago: %s", w.Process(), age, plaintext.Short(w.Reason, 300)),
-			"Fix that error, and start it again. `ackafter check` examines the database and the broker."
+			"Fix that error, and start it again. `ackafter check` examines the database, and with --topic or --queue the broker."
 	}
 	return fmt.Sprintf("on %s, stopped responding %s ago without shutting down", w.Process(), age),
-		"Look for an out-of-memory kill, a panic or a failed node."
+		"Look for an out-of-memory kill, a panic or a failed node. If it repeats, see docs/operating.md#a-crash-loop."
 }
 
 func (j *subscriberJudge) missingWorkers() {
@@ -60,7 +60,7 @@ func (j *subscriberJudge) crashes() {
 		return filter(workers, func(w Worker) bool { return w.StartedAt.After(crash.SeenAt) })
 	}
 	first := crashed[len(crashed)-1]
-	loop := len(startedAfter(crashed, first)) > 0
+	loop := len(startedAfter(crashed, first)) > 0 && !j.outlived(crashed[0])
 	works := slices.ContainsFunc(startedAfter(j.Workers, first), func(w Worker) bool { return w.Handled > 0 }) || j.Rate > 0
 	level := Note
 	for i, w := range crashed {
@@ -68,7 +68,7 @@ func (j *subscriberJudge) crashes() {
 			level = Warning
 		}
 	}
-	if loop && !works && j.now.Sub(crashed[0].SeenAt) < 2*time.Minute {
+	if loop && !works && j.now.Sub(crashed[0].SeenAt) < loopPause {
 		level = Critical
 	}
 	text, advice := j.ending(crashed[0])
@@ -76,7 +76,19 @@ func (j *subscriberJudge) crashes() {
 	if len(crashed) > 1 {
 		subject = fmt.Sprintf("%d %ss have crashed in %s: the latest", len(crashed), j.words.worker, Span(crashPeriod))
 	}
+	if level == Note {
+		text += "; a replacement has started"
+	}
 	j.add(level, WorkerLost, subject+", "+text, advice)
+}
+
+// loopPause is the time without a crash after which a loop may have ended.
+const loopPause = 2 * time.Minute
+
+// outlived reports whether a later worker has run so much longer than crash did that their loop has ended.
+func (j *subscriberJudge) outlived(crash Worker) bool {
+	needed := max(2*crash.SeenAt.Sub(crash.StartedAt), loopPause)
+	return slices.ContainsFunc(j.alive(), func(w Worker) bool { return w.StartedAt.After(crash.SeenAt) && j.now.Sub(w.StartedAt) > needed })
 }
 
 // isHung ignores a paused worker's earlier call, which it will not repeat for now.

@@ -290,6 +290,25 @@ func TestHealthyServicesNeedNoAttention(t *testing.T) {
 	})
 }
 
+// The lives are odd numbers of seconds, so that no start coincides with a heartbeat.
+func TestCrashLoopEndsWhenAWorkerOutlivesIt(t *testing.T) {
+	t.Parallel()
+	for life, recovery := range map[time.Duration]time.Duration{21 * time.Second: 2 * time.Minute, 241 * time.Second: 8 * time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newService(t)
+			s.start()
+			for range 3 {
+				time.Sleep(life)
+				s.restart(true)
+			}
+			time.Sleep(life)
+			require.False(t, s.status().OK, "the next crash is only just due")
+			time.Sleep(recovery - life + 10*time.Second)
+			require.True(t, s.status().OK, s.status().Findings)
+		})
+	}
+}
+
 func TestOnlyDelayedPartitionIsNamed(t *testing.T) {
 	t.Parallel()
 	sub := subscriberWith(heartbeat.Sample{StreamCount: 2}, heartbeat.Sample{StreamCount: 2, Lag: &heartbeat.Lag{Messages: 900}})
