@@ -83,7 +83,7 @@ test-versions: $(services) ## Test on other versions of the servers, and write d
 	$(services) -install $(test_packages) run -- go run ./internal/cmd/versions $(VERSIONS)
 
 .PHONY: bench
-bench: $(services) ## Compare with hand-written loops, Watermill, River and DBOS, and update the manual (20 minutes)
+bench: $(services) ## Compare with hand-written loops, Watermill, River and DBOS, and update the manual (10 minutes)
 	go -C bench build -o ../bin/bench .
 	cd bench && ../$(services) run -- ../bin/bench $(BENCH_FLAGS)
 
