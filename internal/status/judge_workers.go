@@ -50,9 +50,7 @@ func (j *subscriberJudge) missingWorkers() {
 // crashes needs attention until every crashed worker is replaced, or if a replacement has crashed too.
 // Such a loop is critical while it continues and nothing is handled.
 func (j *subscriberJudge) crashes() {
-	crashed := filter(j.Workers, func(w Worker) bool { // the latest first
-		return (w.Presence == Lost || w.Presence == Failed) && j.now.Sub(w.SeenAt) < crashPeriod
-	})
+	crashed := filter(j.Workers, j.hasCrashed) // the latest first
 	if len(crashed) == 0 || j.Unreported || (len(crashed) == 1 && j.has(NoWorkers)) {
 		return
 	}
@@ -80,6 +78,10 @@ func (j *subscriberJudge) crashes() {
 		text += "; a replacement has started"
 	}
 	j.add(level, WorkerLost, subject+", "+text, advice)
+}
+
+func (j *subscriberJudge) hasCrashed(w Worker) bool {
+	return (w.Presence == Lost || w.Presence == Failed) && j.now.Sub(w.SeenAt) < crashPeriod
 }
 
 // loopPause is the time without a crash after which a loop may have ended.
