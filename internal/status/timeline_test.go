@@ -90,6 +90,8 @@ func (s *service) start() {
 		cancel()
 		running.Wait()
 	}
+	// Otherwise heartbeats coincide with the test's traffic, and the scheduler decides what they count.
+	time.Sleep(10 * time.Millisecond)
 }
 
 func (s *service) restart(crash bool) {
