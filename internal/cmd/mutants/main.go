@@ -152,9 +152,10 @@ func (m mutant) testMutated(ctx context.Context, tree, pattern string) (by strin
 	}
 	defer func() { err = errors.Join(err, os.WriteFile(path, code, 0o644)) }()
 
-	// Build the mutated package first. If only a test's subprocess imports it, a compile error
-	// would otherwise look like a failing test.
-	if filepath.Ext(path) == ".go" {
+	// If only a test's subprocess imports the mutated package, a compile error would look like a
+	// failing test.
+	ownTests := filepath.Dir(m.file) == filepath.Clean(m.pkg)
+	if filepath.Ext(path) == ".go" && !ownTests {
 		if err := compile(ctx, filepath.Dir(path)); err != nil {
 			return "", err
 		}
@@ -182,7 +183,9 @@ func (m mutant) test(ctx context.Context, tree, pattern string) ([]byte, error) 
 		pkg = "."
 		dir = filepath.Join(tree, module)
 	}
-	cmd := exec.CommandContext(ctx, "go", "test", "-count=1", "-failfast", "-vet=off", "-ldflags=-s", "-timeout", "90s", "-run", pattern, pkg)
+	// Most of a mutant's time is compilation, and the optimizer takes a third of that.
+	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-gcflags=-N -l", "-ldflags=-s",
+		"-count=1", "-failfast", "-timeout", "90s", "-run", pattern, pkg)
 	cmd.Dir = dir
 	return cmd.CombinedOutput()
 }
