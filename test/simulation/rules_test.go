@@ -81,6 +81,7 @@ func TestKeysResumeSoonAfterAnEarlierWait(t *testing.T) {
 	t.Parallel()
 	for name, wait := range map[string]func(*consumer.Message) error{
 		"for an operator": func(*consumer.Message) error { return errBug },
+		"postponed":       func(*consumer.Message) error { return consumer.Postpone(time.Minute, time.Hour, errFailed) },
 		"for a dependency": func(m *consumer.Message) error {
 			return map[bool]error{true: errFailed, false: errUnavailable}[m.Attempt <= 3]
 		},
