@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter"
@@ -166,6 +167,21 @@ func TestLocalEventOfAReplayedMessageMayHaveRunBefore(t *testing.T) {
 	f.command(func(e *outbox.Event) { e.Headers = marked }, "a-2")
 	f.eventually(func() bool { return f.inOutbox() == 0 })
 	require.Equal(t, []string{"a-1", "a-2"}, f.booked())
+}
+
+func TestLocalEventsOlderThanARestoreMayHaveRunBefore(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.command(nil, "a-1", "b-1")
+	f.MustExec(t, `insert into %s.checkpoints (subscriber_id, group_id, topic, topic_id, partition, restored_at) values ('', '', '', '', 0, now())`)
+	f.command(nil, "c-1")
+	f.startLocal(func(ctx context.Context, m *consumer.Message) error {
+		replayed, ok := replay.From(ctx)
+		assert.Equal(t, m.ID != "c-1", ok, m.ID)
+		assert.Equal(t, ok, replayed.Time.Equal(m.Time), m.ID)
+		return nil
+	})
+	f.eventually(func() bool { return len(f.booked()) == 3 })
 }
 
 func TestLocalDestinationNeedsOneConsumer(t *testing.T) {

@@ -146,7 +146,7 @@ func (e *executor[Tx]) handle(ctx context.Context, tx Tx, batchTx BatchTx[Tx], i
 	}
 	if e.batchHandler != nil {
 		return e.call(func() error {
-			return e.batchHandler.HandleBatch(&messageContext{withReplay(ctx, inv.fresh), e.scope, nil}, tx, inv.fresh)
+			return e.batchHandler.HandleBatch(&messageContext{e.scope.withReplay(ctx, inv.fresh), e.scope, nil}, tx, inv.fresh)
 		})
 	}
 	contexts := make([]messageContext, len(inv.fresh))

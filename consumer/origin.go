@@ -8,7 +8,6 @@ import (
 
 	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/replay"
-	"github.com/ackafter/ackafter/internal/sourcelink"
 )
 
 // messageContext tells packages outbox and steps which message a handler is working on. Unlike
@@ -59,28 +58,15 @@ func (c *messageContext) Value(key any) any {
 	case scopeKey:
 		return c.handlerScope
 	case replay.Key:
-		if replayed, ok := c.replayOf(c.m); ok {
+		if replayed, ok := c.replayOf(c.Context, c.m); ok {
 			return replayed
 		}
 	case replay.KeyOf[*Message]:
-		if replayed, ok := c.replayOf(key.Message); ok {
+		if replayed, ok := c.replayOf(c.Context, key.Message); ok {
 			return replayed
 		}
 	}
 	return c.Context.Value(key)
-}
-
-// replayOf reports whether m, which may be nil, may have run before a restore.
-func (c *messageContext) replayOf(m *Message) (_ replay.Message, ok bool) {
-	switch {
-	case m == nil:
-	case replay.EndsFrom(c.Context).Covers(m.Position):
-		return replay.Message{Time: sentAt(m)}, true
-	case m.Headers.Get(replay.Header) != "":
-		// A local consumer has gone back in time with the writer. The time of the lost copy is unknown.
-		_, ok = optional[sourcelink.Local](c.source.source)
-	}
-	return replay.Message{}, ok
 }
 
 // Origin implements origin.Source.

@@ -6,22 +6,40 @@ import (
 	"slices"
 
 	"github.com/ackafter/ackafter/internal/replay"
+	"github.com/ackafter/ackafter/internal/sourcelink"
 )
 
+// replayOf reports whether m, which may be nil, may have run before a restore.
+func (s *handlerScope) replayOf(ctx context.Context, m *Message) (replayed replay.Message, ok bool) {
+	if m == nil {
+		return replayed, false
+	}
+	if replay.EndsFrom(ctx).Covers(m.Position) {
+		return replay.Message{Time: sentAt(m)}, true
+	}
+	mark, marked := m.Headers.Lookup(replay.Header)
+	if !marked {
+		return replayed, false
+	}
+	_ = replayed.Time.UnmarshalText(mark) // it stays zero if the mark has no time
+	// Only a local consumer has gone back in time with the writer.
+	_, local := optional[sourcelink.Local](s.source.source)
+	return replayed, local
+}
+
 // withReplay returns the context for a BatchHandler, whose steps and events belong to no single message.
-// It counts as a replay if any of ms may have run before a restore, and as being as old as the first.
-func withReplay(ctx context.Context, ms []*Message) context.Context {
-	ends := replay.EndsFrom(ctx)
-	var oldest *Message
+// It counts as a replay if any of ms may have run before a restore, and as being as old as the oldest.
+func (s *handlerScope) withReplay(ctx context.Context, ms []*Message) context.Context {
+	oldest, found := replay.From(ctx)
 	for _, m := range ms {
-		if ends.Covers(m.Position) && (oldest == nil || sentAt(m).Before(sentAt(oldest))) {
-			oldest = m
+		if replayed, ok := s.replayOf(ctx, m); ok && (!found || replayed.Time.Before(oldest.Time)) {
+			oldest, found = replayed, true
 		}
 	}
-	if oldest == nil {
+	if !found {
 		return ctx
 	}
-	return replay.With(ctx, replay.Message{Time: sentAt(oldest)})
+	return replay.With(ctx, oldest)
 }
 
 // headerKey is where a message keeps a key that is not its Key.

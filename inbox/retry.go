@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -110,6 +111,27 @@ func (s *retrySession) retry(ctx context.Context, apply applyFunc, failed failed
 	return &fs[0], nil
 }
 
+// withReplay tells the handlers of fs whether they may have run before a restore. Positions decide that
+// if the subscriber has checkpoints. Otherwise it holds for whatever is older than the restore.
+func (s *retrySession) withReplay(ctx context.Context, fs []consumer.Failure) context.Context {
+	if ends := s.in.timers.Ends(s.subscriber); len(ends) > 0 {
+		return replay.WithEnds(ctx, func() replay.Ends { return ends })
+	}
+	now := time.Now()
+	var age time.Duration
+	for _, f := range fs {
+		age = max(age, f.Age)
+		if f.Message.Time.Unix() > 0 { // unlike Age, it never starts again
+			age = max(age, now.Sub(f.Message.Time))
+		}
+	}
+	oldest := now.Add(-age)
+	if !oldest.Before(s.in.timers.RestoredAt()) {
+		return ctx
+	}
+	return replay.With(ctx, replay.Message{Time: oldest})
+}
+
 // run calls the handlers, and commits their changes together with the removal of fs. It returns the next
 // batch if it has sent that with the commit.
 func (s *retrySession) run(ctx context.Context, b *retryBatch, fs []consumer.Failure, apply applyFunc) (next *retryBatch, err error) {
@@ -127,8 +149,7 @@ func (s *retrySession) run(ctx context.Context, b *retryBatch, fs []consumer.Fai
 	} else if s.in.canDefer {
 		attempt.Encoder = &s.encoder
 	}
-	replayEnds := func() replay.Ends { return s.in.timers.Ends(s.subscriber) }
-	done, err := s.conn.Run(replay.WithEnds(s.handlerContext(ctx), replayEnds), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+	done, err := s.conn.Run(s.withReplay(s.handlerContext(ctx), fs), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
 		err := apply(ctx, tx, fs[0])
 		if position != nil && txguard.AttemptOf(tx).Messages[0] != ms[0] {
 			position = nil // Claim has recorded the real ID

@@ -1,5 +1,7 @@
 package outbox
 
+import "github.com/ackafter/ackafter/internal/replay"
+
 // featuresSQL returns the fields of features. It is part of every poll, so that a migration or a
 // grant takes effect without a restart.
 const featuresSQL = `(select coalesce(bool_and(has_table_privilege(to_regclass({leases name}), p)), false)
@@ -53,12 +55,13 @@ const lockScheduledSQL = `select set_config('ackafter.scheduled_locked',
 const changingSQL = `case when xmax = '0' or age(xmax) <= 0 then false
 	else pg_xact_status(greatest(pg_current_xact_id()::text::int8 - age(xmax), 3)::text::xid8) is not distinct from 'in progress' end`
 
-const eventColumns = `shard, destination, id, aggregatetype, aggregateid, type, payload, tracingspancontext, header_keys, header_values`
+const eventColumns = `shard, destination, id, aggregatetype, aggregateid, type, payload, tracingspancontext`
 
 // enqueueDueSQL moves due events to the outbox. It skips an event that is being canceled or
 // rescheduled, and the other events of its key, which would overtake it after a rollback. The delete
 // checks not_before again, because after a wait it may see a rescheduled version of the row. Events
-// get a new created_at, because receivers may reject old messages. Parameter: destination.
+// get a new created_at, because receivers may reject old messages. One that was due before a restore
+// gets the header replay.Header, with that time. Parameters: destination, time of the restore.
 const enqueueDueSQL = `with free as (select ctid, not_before, seq, aggregatetype, aggregateid from {scheduled}
 	where current_setting('ackafter.scheduled_locked')::bool and destination = $1::text and not_before <= now()
 		and not ` + changingSQL + `
@@ -71,4 +74,9 @@ due as (delete from {scheduled}
 	where ctid = any (array(select ctid from free where aggregateid is null or (aggregatetype, aggregateid) not in (table skipped)))
 		and (not_before <= now()) is true
 	returning *)
-insert into {outbox} (` + eventColumns + `) select ` + eventColumns + ` from due order by not_before, seq`
+insert into {outbox} (` + eventColumns + `, header_keys, header_values)
+select ` + eventColumns + `,
+	case when replayed then array_append(header_keys, '` + replay.Header + `') else header_keys end,
+	case when replayed then array_append(header_values, convert_to(to_json(not_before) #>> '{}', 'UTF8')) else header_values end
+from due, lateral (select not_before < $2::timestamptz and ('` + replay.Header + `' = any (header_keys)) is not true as replayed) mark
+order by not_before, seq`

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/timeline"
 	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
@@ -20,6 +21,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
+	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -118,7 +120,7 @@ func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, e
 	}
 	err = s.transact(ctx, func(b *pgx.Batch) {
 		b.Queue(s.sql.lockScheduled, int32(outboxrow.Lane(s.destination, "")))
-		b.Queue(s.sql.enqueueDue, s.destination).Exec(func(tag pgconn.CommandTag) error {
+		b.Queue(s.sql.enqueueDue, s.destination, s.timers.RestoredAt()).Exec(func(tag pgconn.CommandTag) error {
 			events = int(tag.RowsAffected())
 			return nil
 		})
@@ -130,6 +132,20 @@ func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, e
 		return 0, fmt.Errorf("move due events from outbox_scheduled: %w", err)
 	}
 	return events, nil
+}
+
+// markReplayed adds replay.Header to the entries that may have been handled before a restore.
+func (s *store) markReplayed(ctx context.Context, db pgtx.Querier, entries []*entry) error {
+	for _, e := range entries {
+		replayed, err := s.timers.MayHaveRun(ctx, db, e.Time)
+		if err != nil {
+			return err
+		}
+		if _, marked := e.Headers.Lookup(replay.Header); replayed && !marked {
+			e.Headers = append(e.Headers, consumer.Header{Key: replay.Header, Value: e.Time.AppendFormat(nil, time.RFC3339Nano)})
+		}
+	}
+	return nil
 }
 
 // renewLeases extends the leases of the given calls, and deletes all expired ones.

@@ -31,6 +31,7 @@
 //
 // The outside world was not restored with the database, so it matters which messages may have run
 // before. Each record keeps the end of that range, and package replay passes it on to handlers.
+// Events and retries that waited in the database have no offset, so the time of the restore decides for them.
 // Timers must not act on the restored state while the messages that changed it are still to come;
 // [Holds] decides how long they wait.
 //

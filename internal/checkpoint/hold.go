@@ -22,8 +22,8 @@ type Row struct {
 	Subscriber string
 	Partition  Partition
 	Record
-	// Stale reports that the record was last compared with Kafka on another server, or before a restart.
-	Stale bool
+	// RestoredAt is when a worker last detected a restore, or zero.
+	RestoredAt time.Time
 	// ComparedFor is the time since the first comparison on this server, or zero if there was none.
 	ComparedFor time.Duration
 	// HasGap reports that the group has skipped offsets about which no operator has decided.

@@ -9,9 +9,9 @@ import (
 
 func TestHolds(t *testing.T) {
 	t.Parallel()
-	restarted := Row{Stale: true}
-	moved := Row{Stale: true, Record: Record{Moved: true}}
-	abandoned := Row{Stale: true, Record: Record{Moved: true, Age: abandonedAfter}}
+	restarted := Row{Record: Record{Stale: true}}
+	moved := Row{Record: Record{Stale: true, Moved: true}}
+	abandoned := Row{Record: Record{Stale: true, Moved: true, Age: abandonedAfter}}
 	started := Row{ComparedFor: time.Hour, Record: Record{State: Started}}
 	waiting := Row{Record: Record{State: Waiting}}
 	for name, c := range map[string]struct {

@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// Header marks an event that the handler of a replayed message has written. An earlier copy may have
-// been published with the same ID and another body. The name is stored data.
+// Header marks an event that may have been published before a restore, with the same ID and perhaps
+// another body. Its value is the earliest time of that in RFC 3339, or "true" if that is unknown, as for
+// an event that the handler of a replayed message writes again. The name and the values are stored data.
 const Header = "ackafter-replay"
 
 // Message describes a message that may have run before a restore.

@@ -7,6 +7,7 @@ alter table ackafter.checkpoints
 	add column server      pg_catalog.text,
 	add column compared_at pg_catalog.timestamptz,
 	add column synchronous pg_catalog.bool,
+	add column restored_at pg_catalog.timestamptz,
 	add column gap_start   pg_catalog.int8,
 	add column gap_end     pg_catalog.int8;
 
@@ -16,6 +17,8 @@ comment on column ackafter.checkpoints.compared_at is
 	'The time of the first comparison on that server.';
 comment on column ackafter.checkpoints.synchronous is
 	'Whether that server had a synchronous standby, whose promotion loses nothing.';
+comment on column ackafter.checkpoints.restored_at is
+	'When a worker last detected a restore. Events and retries that are older may have run in the lost database.';
 comment on column ackafter.checkpoints.gap_start is
 	'The group was moved past the offsets from gap_start to before gap_end, and no operator has decided about them.';
 
@@ -29,6 +32,7 @@ alter table ackafter.checkpoints
 	drop column server,
 	drop column compared_at,
 	drop column synchronous,
+	drop column restored_at,
 	drop column gap_start,
 	drop column gap_end;
 delete from ackafter.features where name operator(pg_catalog.=) 'replays';

@@ -2,6 +2,7 @@ package checkpointtable
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -25,20 +26,32 @@ const (
 	drainWait = 3 * time.Minute
 )
 
-// Gate keeps scheduled events and delayed retries from running ahead of a replay. Its callers ask it
-// only when something is due, so it costs an idle process nothing. It is safe for concurrent use.
+// ErrNotCompared reports that it is not known yet whether a restart of the server was a restore.
+var ErrNotCompared = errors.New("the database has restarted, and older events wait until Kafka has been compared with it; see `ackafter status`")
+
+// Gate keeps scheduled events and delayed retries from running ahead of a replay, and tells which stored
+// work may have run before a restore. Its callers ask it only when something is due, so it costs an idle
+// process nothing. It queries at most once a second, and sees no restore if the role cannot read the
+// checkpoints. It is safe for concurrent use.
 type Gate struct {
 	schema   string
 	readable *optional.Switch
 	created  time.Time
 
 	mu         sync.Mutex
-	ends       map[string]replay.Ends // by subscriber
-	open       bool
-	expires    time.Time
+	latest     verdict
 	reported   time.Time
 	replayed   []string  // the subscribers that the gate has waited for after a restore
 	replayedAt time.Time // when it last did
+}
+
+// verdict is what the checkpoints said at one time. It is never modified.
+type verdict struct {
+	readAt     time.Time
+	holds      []checkpoint.Hold
+	ends       map[string]replay.Ends // by subscriber
+	restoredAt time.Time
+	startedAt  time.Time // of the server
 }
 
 // NewGate returns the Gate of a schema. It does not connect.
@@ -46,29 +59,17 @@ func NewGate(schema string) *Gate {
 	return &Gate{schema: schema, readable: optional.NewSwitch(schema, "holding timers after a restore", ReadGrants), created: time.Now()}
 }
 
-// RetriesMayRun reports whether every partition has been compared and has caught up. It queries db at
-// most once a second. It is true if the role cannot read the checkpoints.
+// RetriesMayRun reports whether every partition has been compared and has caught up.
 func (g *Gate) RetriesMayRun(ctx context.Context, db pgtx.Querier, log *slog.Logger) (bool, error) {
-	if open, known := g.cached(); known {
-		return open, nil
-	}
-	readable, err := g.readable.On(ctx, db, nil)
-	if err != nil || !readable {
+	v, err := g.read(ctx, db)
+	if err != nil || len(v.holds) == 0 {
 		return err == nil, err
 	}
-	began := time.Now()
-	rows, uptime, err := Read(ctx, db, g.schema)
-	g.readable.Observe(err)
-	if err != nil {
-		return false, fmt.Errorf("read the checkpoints: %w", err)
-	}
-	holds := checkpoint.Holds(rows, min(uptime, time.Since(g.created)))
-	report := g.store(rows, holds, began)
-	if report {
+	if g.reportIsDue() {
 		log.WarnContext(ctx, "scheduled events and delayed retries wait until Kafka has been compared with the database, "+
-			"and lost messages have been read again; see `ackafter status`", "waiting_for", holds[0].Subscriber)
+			"and lost messages have been read again; see `ackafter status`", "waiting_for", v.holds[0].Subscriber)
 	}
-	return len(holds) == 0, nil
+	return false, nil
 }
 
 // EventsMayRun is like RetriesMayRun, but also lets the retries go first. A replayed message that was
@@ -94,36 +95,83 @@ where subscriber_id = any ($1::text[]) and (reason = 'behind' or next_attempt_at
 	return drained, nil
 }
 
+// MayHaveRun reports whether an event that was written at the given time may have been handled before
+// a restore. It returns [ErrNotCompared] for as long as timers wait after a restart.
+func (g *Gate) MayHaveRun(ctx context.Context, db pgtx.Querier, written time.Time) (bool, error) {
+	v, err := g.read(ctx, db)
+	if err != nil {
+		return false, err
+	}
+	uncompared := func(h checkpoint.Hold) bool { return h.State == "" }
+	moved := func(h checkpoint.Hold) bool { return uncompared(h) && h.Restored }
+	switch {
+	case written.Before(v.restoredAt), slices.ContainsFunc(v.holds, moved):
+		return true, nil
+	case written.Before(v.startedAt) && slices.ContainsFunc(v.holds, uncompared):
+		return false, ErrNotCompared
+	}
+	return false, nil
+}
+
 // Ends returns which messages of subscriber may have run before a restore, as of the latest verdict.
-func (g *Gate) Ends(subscriber string) replay.Ends {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.ends[subscriber]
+// It is empty for a subscriber without checkpoints.
+func (g *Gate) Ends(subscriber string) replay.Ends { return g.cached().ends[subscriber] }
+
+// RestoredAt returns when the last restore was detected, as of the latest verdict, or the zero time.
+func (g *Gate) RestoredAt() time.Time { return g.cached().restoredAt }
+
+// read returns a verdict that is at most verdictLifetime old.
+func (g *Gate) read(ctx context.Context, db pgtx.Querier) (verdict, error) {
+	if v := g.cached(); time.Since(v.readAt) < verdictLifetime {
+		return v, nil
+	}
+	readable, err := g.readable.On(ctx, db, nil)
+	if err != nil || !readable {
+		return verdict{}, err
+	}
+	v := verdict{readAt: time.Now()}
+	rows, uptime, err := Read(ctx, db, g.schema)
+	g.readable.Observe(err)
+	if err != nil {
+		return verdict{}, fmt.Errorf("read the checkpoints: %w", err)
+	}
+	v.holds = checkpoint.Holds(rows, min(uptime, time.Since(g.created)))
+	v.ends = checkpoint.Ends(rows)
+	v.startedAt = v.readAt.Add(-uptime) // a restore takes longer than clocks differ
+	for _, r := range rows {
+		if r.RestoredAt.After(v.restoredAt) {
+			v.restoredAt = r.RestoredAt
+		}
+	}
+	g.store(v)
+	return v, nil
 }
 
-func (g *Gate) cached() (open, known bool) {
+func (g *Gate) cached() verdict {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.open, time.Now().Before(g.expires)
+	return g.latest
 }
 
-// store records a verdict, and reports whether the caller must log it.
-func (g *Gate) store(rows []checkpoint.Row, holds []checkpoint.Hold, read time.Time) (report bool) {
+func (g *Gate) store(v verdict) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.ends = checkpoint.Ends(rows)
-	g.open = len(holds) == 0
-	g.expires = read.Add(verdictLifetime)
-	for _, hold := range holds {
+	g.latest = v
+	for _, hold := range v.holds {
 		if !hold.Restored {
 			continue
 		}
-		g.replayedAt = read
+		g.replayedAt = v.readAt
 		if !slices.Contains(g.replayed, hold.Subscriber) {
 			g.replayed = append(g.replayed, hold.Subscriber)
 		}
 	}
-	if g.open || time.Since(g.reported) < reportInterval {
+}
+
+func (g *Gate) reportIsDue() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if time.Since(g.reported) < reportInterval {
 		return false
 	}
 	g.reported = time.Now()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
@@ -18,7 +19,7 @@ import (
 const ServerSQL = `pg_catalog.concat((extract(epoch from pg_catalog.pg_postmaster_start_time()) * 1000000)::int8, ' ',
 	pg_catalog.pg_relation_filepath(pg_catalog.to_regclass($1::text)))`
 
-// StaleSQL computes checkpoint.Row.Stale for the row c, given the name of the table as $1.
+// StaleSQL computes checkpoint.Record.Stale for the row c, given the name of the table as $1.
 const StaleSQL = `coalesce(c.server <> (select ` + ServerSQL + `), false)`
 
 // wasRunningSQL reports whether this server was already running when the row c was last written.
@@ -40,7 +41,7 @@ func Name(schema string) string { return pgx.Identifier{schema, "checkpoints"}.S
 // Read returns all rows, and for how long the server has been running.
 func Read(ctx context.Context, db pgtx.Querier, schema string) (all []checkpoint.Row, uptime time.Duration, err error) {
 	rows, err := db.Query(ctx, `select subscriber_id, topic, partition, next_offset, rewind_state, coalesce(rewind_from, -1),
-	gap_start is not null, `+StaleSQL+`, `+movedSQL+`,
+	gap_start is not null, restored_at, `+StaleSQL+`, `+movedSQL+`,
 	pg_catalog.clock_timestamp() - coalesce(greatest(saved_at, compared_at), pg_catalog.now()),
 	case when server is null or `+StaleSQL+` then '0' else pg_catalog.clock_timestamp() - compared_at end,
 	pg_catalog.clock_timestamp() - pg_catalog.pg_postmaster_start_time()
@@ -50,7 +51,7 @@ from `+Name(schema)+` c`, pgx.QueryExecModeExec, Name(schema))
 	}
 	all, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (r checkpoint.Row, err error) {
 		err = row.Scan(&r.Subscriber, &r.Partition.Topic, &r.Partition.Number, &r.Offset, &r.State, &r.RewindFrom,
-			&r.HasGap, &r.Stale, &r.Moved, &r.Age, &r.ComparedFor, &uptime)
+			&r.HasGap, (*zeronull.Timestamptz)(&r.RestoredAt), &r.Stale, &r.Moved, &r.Age, &r.ComparedFor, &uptime)
 		return r, err
 	})
 	return all, uptime, err

@@ -3,6 +3,7 @@ package checkpointtable_test
 import (
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
@@ -34,23 +35,33 @@ func TestMovedTellsRecoveryOfACopyFromCrashRecovery(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(pool.Close)
 		store := checkpointtable.Store{Table: checkpointtable.New(pool, db.Schema), Subscriber: "billing"}
-		moved, err := store.Open(ctx, orders, slog.New(slog.DiscardHandler))
+		_, moved, err := store.Open(ctx, orders, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		return store, moved
+	}
+	serverOf := func(store checkpointtable.Store) string {
+		server, _, err := store.Load(ctx, nil)
+		require.NoError(t, err)
+		return server
 	}
 
 	store, moved := open(pair.Primary)
 	require.False(t, moved, "a new partition")
-	server, _, err := store.Load(ctx, nil)
-	require.NoError(t, err)
-	require.NoError(t, store.SetCompared(ctx, server, orders))
+	require.NoError(t, store.SetCompared(ctx, serverOf(store), orders))
 	require.NoError(t, pair.StopReplication(ctx))
+	written := time.Now().Add(-time.Minute)
 
 	require.NoError(t, pair.Primary.Kill(ctx))
 	require.NoError(t, pair.Primary.Start(ctx))
 	db.Pool.Reset()
-	_, moved = open(pair.Primary)
+	store, moved = open(pair.Primary)
 	require.False(t, moved, "after a crash")
+	_, err = checkpointtable.NewGate(db.Schema).MayHaveRun(ctx, db.Pool, written)
+	require.ErrorIs(t, err, checkpointtable.ErrNotCompared, "a disk snapshot looks the same")
+	require.NoError(t, store.SetCompared(ctx, serverOf(store), orders))
+	replayed, err := checkpointtable.NewGate(db.Schema).MayHaveRun(ctx, db.Pool, written)
+	require.NoError(t, err)
+	require.False(t, replayed)
 
 	require.NoError(t, pair.Standby.Kill(ctx))
 	require.NoError(t, pair.Standby.Start(ctx))
