@@ -51,6 +51,9 @@ func startPartition(s *session, id partitionID, at *start, stream *push.Stream) 
 		buffer: &buffer{client: s.client, id: id, changed: changed, err: at.err},
 		window: window.New(s.settings.MaxUncommitted, changed, s.commitSoon),
 	}
+	if at.drainedBefore {
+		p.window.HoldUntilCommit()
+	}
 	if at.commit {
 		p.window.Restart(window.Position(at.offset.EpochOffset()), false)
 	}

@@ -35,6 +35,7 @@ type Window struct {
 	settled    Mark    // before that record
 	committed  Mark
 	committing bool // a commit is in flight, or has failed
+	held       bool // see HoldUntilCommit
 }
 
 type entry struct {
@@ -62,10 +63,21 @@ func (w *Window) Restart(at Position, committed bool) {
 	}
 }
 
+// HoldUntilCommit leaves no room until the next commit has succeeded. A source calls it before Restart if the
+// group's offset says that no later message has run, which a restore relies on until that commit replaces it.
+func (w *Window) HoldUntilCommit() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.held = true
+}
+
 // Room returns how many more records may be delivered.
 func (w *Window) Room() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.held {
+		return 0
+	}
 	w.requestCommit()
 	return w.limit - int(w.settled.count-w.committed.count) - len(w.unsettled)
 }
@@ -139,6 +151,7 @@ func (w *Window) Committed(m Mark) {
 	defer w.mu.Unlock()
 	w.committed = m
 	w.committing = false
+	w.held = false
 	w.requestCommit()
 	syncutil.Signal(w.changed)
 }

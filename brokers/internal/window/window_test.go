@@ -82,3 +82,15 @@ func TestFailedCommitSuppressesRequests(t *testing.T) {
 	w.Committed(m)
 	require.Len(t, commitSoon, 1)
 }
+
+func TestHeldWindowHasRoomOnlyAfterASuccessfulCommit(t *testing.T) {
+	t.Parallel()
+	w := New(10, nil, nil)
+	w.HoldUntilCommit()
+	w.Restart(Position{Offset: 7}, false)
+	mark, due := w.BeginCommit()
+	require.True(t, due)
+	require.Zero(t, w.Room())
+	w.Committed(mark)
+	require.Equal(t, 10, w.Room())
+}
