@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -182,6 +183,29 @@ func TestLocalEventsOlderThanARestoreMayHaveRunBefore(t *testing.T) {
 		return nil
 	})
 	f.eventually(func() bool { return len(f.booked()) == 3 })
+}
+
+// The messages have no time, and their age starts again when they are postponed after a wait behind another.
+func TestRetryOlderThanARestoreMayHaveRunBefore(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.MustExec(t, `insert into %s.checkpoints (subscriber_id, group_id, topic, topic_id, partition, restored_at)
+values ('', '', '', '', 0, now() - interval '1 hour');
+insert into %s.processed_messages (subscriber_id, message_id) values ('jobs', 'old'), ('jobs', 'new');
+insert into %s.failed_messages (subscriber_id, message_id, reason, error, attempts, message_type, topic, message_key,
+	header_keys, header_values, position, next_attempt_at, failed_at)
+values ('jobs', 'old', 'behind', '', 0, 'book', 'jobs', 'a', '{}', '{}', '', now(), now() - interval '2 hours'),
+	('jobs', 'new', 'behind', '', 0, 'book', 'jobs', 'b', '{}', '{}', '', now(), now())`)
+	var ran sync.Map
+	f.startLocal(func(ctx context.Context, m *consumer.Message) error {
+		_, replayed := replay.From(ctx)
+		assert.Equal(t, m.ID == "old", replayed, m.ID)
+		if _, again := ran.LoadOrStore(m.ID, true); !again {
+			return consumer.Postpone(time.Millisecond, time.Hour, errors.New("the order is missing"))
+		}
+		return nil
+	})
+	f.eventually(func() bool { return len(f.booked()) == 2 })
 }
 
 func TestLocalDestinationNeedsOneConsumer(t *testing.T) {

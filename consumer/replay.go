@@ -14,8 +14,8 @@ func (s *handlerScope) replayOf(ctx context.Context, m *Message) (replayed repla
 	if m == nil {
 		return replayed, false
 	}
-	if replay.EndsFrom(ctx).Covers(m.Position) {
-		return replay.Message{Time: sentAt(m)}, true
+	if sent := sentAt(m); replay.RangeFrom(ctx).Covers(m.Position, sent) {
+		return replay.Message{Time: sent}, true
 	}
 	mark, marked := m.Headers.Lookup(replay.Header)
 	if !marked {
@@ -30,7 +30,8 @@ func (s *handlerScope) replayOf(ctx context.Context, m *Message) (replayed repla
 // withReplay returns the context for a BatchHandler, whose steps and events belong to no single message.
 // It counts as a replay if any of ms may have run before a restore, and as being as old as the oldest.
 func (s *handlerScope) withReplay(ctx context.Context, ms []*Message) context.Context {
-	oldest, found := replay.From(ctx)
+	var oldest replay.Message
+	var found bool
 	for _, m := range ms {
 		if replayed, ok := s.replayOf(ctx, m); ok && (!found || replayed.Time.Before(oldest.Time)) {
 			oldest, found = replayed, true

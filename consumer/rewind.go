@@ -77,7 +77,7 @@ func runGuarded(ctx context.Context, guard *checkpoint.Guard,
 				return errNoCheckpoints
 			}
 			ctx = checkpoint.NewContext(ctx, keeper) // the inbox needs it, whatever a wrapper passes
-			return serve(replay.WithEnds(ctx, keeper.ReplayEnds), stream)
+			return serve(replay.WithRange(ctx, keeper.Replayed), stream)
 		})
 	})
 }

@@ -111,25 +111,17 @@ func (s *retrySession) retry(ctx context.Context, apply applyFunc, failed failed
 	return &fs[0], nil
 }
 
-// withReplay tells the handlers of fs whether they may have run before a restore. Positions decide that
-// if the subscriber has checkpoints. Otherwise it holds for whatever is older than the restore.
+// withReplay tells the handlers of fs which messages may have run before a restore. A message that was
+// stored before it, but has no earlier time of its own, gets the time at which it was stored; see storeSQL.
 func (s *retrySession) withReplay(ctx context.Context, fs []consumer.Failure) context.Context {
-	if ends := s.in.timers.Ends(s.subscriber); len(ends) > 0 {
-		return replay.WithEnds(ctx, func() replay.Ends { return ends })
-	}
-	now := time.Now()
-	var age time.Duration
+	replayed := s.in.timers.Replayed(s.subscriber)
 	for _, f := range fs {
-		age = max(age, f.Age)
-		if f.Message.Time.Unix() > 0 { // unlike Age, it never starts again
-			age = max(age, now.Sub(f.Message.Time))
+		stored := time.Now().Add(-f.Age)
+		if m := f.Message; stored.Before(replayed.Before) && (m.Time.Unix() <= 0 || m.Time.After(stored)) {
+			m.Time = stored
 		}
 	}
-	oldest := now.Add(-age)
-	if !oldest.Before(s.in.timers.RestoredAt()) {
-		return ctx
-	}
-	return replay.With(ctx, replay.Message{Time: oldest})
+	return replay.WithRange(ctx, func() replay.Range { return replayed })
 }
 
 // run calls the handlers, and commits their changes together with the removal of fs. It returns the next

@@ -97,7 +97,7 @@ func (s *retrySession) store(ctx context.Context, f *consumer.Failure, d consume
 
 func (s *retrySession) updateMessage(ctx context.Context, f *consumer.Failure) error {
 	tag, err := s.conn.Pooled.Exec(ctx, s.expand(storeSQL), s.subscriber, f.Message.ID,
-		string(f.Reason), pgtext.Sanitize(f.Error), f.Attempts, retryIn(*f), f.Age == 0)
+		string(f.Reason), pgtext.Sanitize(f.Error), f.Attempts, retryIn(*f), f.Age == 0, s.in.timers.RestoredAt())
 	if err != nil {
 		return err
 	}

@@ -160,11 +160,12 @@ from {failed} f where ` + inIDRange + `
 order by message_id for update`
 
 // storeSQL ends a lease with the reason $3, the error $4, the attempts $5 and the delay $6. If $7 is true,
-// the message's age starts again.
+// the message's age starts again. message_time then still shows that it is older than the restore at $8.
 const storeSQL = `update {failed}
 set reason = $3::text, error = $4::text, attempts = $5::int, unfinished = 0,
 	next_attempt_at = now() + $6::interval, last_failed_at = now(),
-	failed_at = case when $7::bool then now() else failed_at end
+	failed_at = case when $7::bool then now() else failed_at end,
+	message_time = case when failed_at < $8::timestamptz then least(nullif(message_time, 'epoch'), failed_at) else message_time end
 where {the row}`
 
 // These statements are about the row $2.

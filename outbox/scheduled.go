@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
@@ -25,7 +26,9 @@ func EnqueueDue(ctx context.Context, pool *pgxpool.Pool, schema, destination str
 		return 0, fmt.Errorf("outbox: invalid schema or destination: %w", err)
 	}
 	cfg := Config{Pool: pool, Schema: schema, Destination: destination}.withDefaults()
-	for s := newStore(cfg); ; {
+	s := newStore(cfg)
+	s.timers = checkpointtable.NewBriefGate(cfg.Schema)
+	for {
 		n, err := s.enqueueDue(ctx, cfg.Logger)
 		if err != nil {
 			return total, fmt.Errorf("outbox: %w", err)

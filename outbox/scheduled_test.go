@@ -51,6 +51,18 @@ func TestEnqueueDueWithoutADispatcher(t *testing.T) {
 	require.ErrorIs(t, s.writer.Write(t.Context(), s.open(), outbox.Event{Topic: "t", NotBefore: time.Unix(past.UnixMilli(), 0)}), outbox.ErrInvalid)
 }
 
+func TestEnqueueDueWaitsForKafkaOnlyBrieflyAfterARestart(t *testing.T) {
+	s := newFixture(t)
+	s.write(outbox.Event{Topic: "t", NotBefore: time.Now().Add(-time.Hour)})
+	s.MustExec(t, `insert into %s.checkpoints (subscriber_id, group_id, topic, topic_id, partition, server, compared_at)
+values ('', '', '', '', 0, '0 ' || pg_relation_filepath('%s.checkpoints'), pg_postmaster_start_time())`)
+	const withinWait = "select (now() < pg_postmaster_start_time() + interval '90 seconds')::int"
+	waited := s.Int(t, withinWait)
+	n, err := outbox.EnqueueDue(t.Context(), s.Pool, s.Schema, "")
+	require.NoError(t, err)
+	require.Contains(t, []int{1 - waited, 1 - s.Int(t, withinWait)}, n)
+}
+
 func TestIdleDispatcherSendsOneStatementPerPoll(t *testing.T) {
 	s := newFixture(t)
 	s.write(outbox.Event{Topic: "t", NotBefore: time.Now().Add(time.Hour)})

@@ -137,11 +137,10 @@ func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, e
 // markReplayed adds replay.Header to the entries that may have been handled before a restore.
 func (s *store) markReplayed(ctx context.Context, db pgtx.Querier, entries []*entry) error {
 	for _, e := range entries {
-		replayed, err := s.timers.MayHaveRun(ctx, db, e.Time)
-		if err != nil {
+		if err := s.timers.CheckCompared(ctx, db, e.Time); err != nil {
 			return err
 		}
-		if _, marked := e.Headers.Lookup(replay.Header); replayed && !marked {
+		if _, marked := e.Headers.Lookup(replay.Header); !marked && e.Time.Before(s.timers.RestoredAt()) {
 			e.Headers = append(e.Headers, consumer.Header{Key: replay.Header, Value: e.Time.AppendFormat(nil, time.RFC3339Nano)})
 		}
 	}

@@ -87,6 +87,23 @@ func holdOf(rows []Row, waited time.Duration) (hold Hold, ok bool) {
 	return Hold{Restored: moved}, moved || waited < comparisonWait
 }
 
+// RestoredAt returns the time before which stored work may have run in a lost database, or zero. That is
+// now if the database is a copy, and no worker has been able to record its restore yet.
+func RestoredAt(rows []Row, now time.Time) (at time.Time) {
+	var moved, compared bool
+	for _, r := range rows {
+		moved = moved || r.Moved && r.State != Waiting && r.Age < abandonedAfter
+		compared = compared || r.ComparedFor > 0
+		if r.RestoredAt.After(at) {
+			at = r.RestoredAt
+		}
+	}
+	if moved && !compared {
+		return now
+	}
+	return at
+}
+
 // Ends returns, by subscriber, which messages may have run before a restore. A position does not name
 // the topic's ID, so only the latest record of each partition counts.
 func Ends(rows []Row) map[string]replay.Ends {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/replay"
 )
 
 func TestHolds(t *testing.T) {
@@ -54,6 +56,16 @@ func TestEndsApplyToTheCurrentTopicOfASubscriber(t *testing.T) {
 		"orders/3@0": true, "orders/3@19": true,
 		"orders/3@20": false, "orders/2@0": false, "recreated/3@0": false, "orders/3": false, "queue orders #17": false,
 	} {
-		require.Equal(t, want, ends.Covers(position), position)
+		require.Equal(t, want, replay.Range{Ends: ends}.Covers(position, time.Time{}), position)
 	}
+}
+
+func TestRestoredAt(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	earlier := now.Add(-time.Hour)
+	moved := Row{Record: Record{Stale: true, Moved: true}}
+	require.Zero(t, RestoredAt([]Row{{Record: Record{Stale: true}}}, now), "a restart")
+	require.Equal(t, now, RestoredAt([]Row{moved}, now), "Kafka is unavailable")
+	require.Equal(t, earlier, RestoredAt([]Row{moved, {ComparedFor: time.Hour, RestoredAt: earlier}}, now), "one subscriber is stopped")
 }

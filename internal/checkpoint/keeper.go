@@ -116,11 +116,11 @@ func (k *Keeper) setReplayEnd(p Partition, end int64) {
 	k.replayEnds = ends
 }
 
-// ReplayEnds returns which messages of the started partitions may have run before a restore.
-func (k *Keeper) ReplayEnds() replay.Ends {
+// Replayed returns which messages of the started partitions may have run before a restore.
+func (k *Keeper) Replayed() replay.Range {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.replayEnds
+	return replay.Range{Ends: k.replayEnds}
 }
 
 // useStore calls use while no other goroutine uses the store. ErrChanged stops the source.

@@ -44,8 +44,8 @@ func From(ctx context.Context) (Message, bool) {
 // aside before the backup may have been retried after it.
 type Ends map[string]int64
 
-// Covers reports whether the message at a position, such as "orders/3@1842", may have run before.
-func (e Ends) Covers(position string) bool {
+// covers reports whether the message at a position, such as "orders/3@1842", may have run before.
+func (e Ends) covers(position string) bool {
 	partition, text, _ := strings.Cut(position, "@")
 	end, replayed := e[partition]
 	if !replayed {
@@ -55,17 +55,34 @@ func (e Ends) Covers(position string) bool {
 	return err == nil && offset < end
 }
 
-type endsKey struct{}
-
-// WithEnds returns a context for handling messages whose partitions have the ends that current returns.
-func WithEnds(ctx context.Context, current func() Ends) context.Context {
-	return context.WithValue(ctx, endsKey{}, current)
+// Range describes which messages may have run before a restore.
+type Range struct {
+	// Ends applies to a subscriber with checkpoints.
+	Ends Ends
+	// Before applies to any other, for the messages that the database itself has stored. It is the time
+	// of the restore, or zero.
+	Before time.Time
 }
 
-// EndsFrom returns the ends that apply to the messages of ctx, or nil. The caller must not modify them.
-func EndsFrom(ctx context.Context) Ends {
-	if current, ok := ctx.Value(endsKey{}).(func() Ends); ok {
+// Covers reports whether the message with a position and a time, which may be zero, may have run before.
+func (r Range) Covers(position string, sent time.Time) bool {
+	if len(r.Ends) > 0 {
+		return r.Ends.covers(position)
+	}
+	return !sent.IsZero() && sent.Before(r.Before)
+}
+
+type rangeKey struct{}
+
+// WithRange returns a context for handling messages to which the result of current applies.
+func WithRange(ctx context.Context, current func() Range) context.Context {
+	return context.WithValue(ctx, rangeKey{}, current)
+}
+
+// RangeFrom returns the range that applies to the messages of ctx. The caller must not modify its Ends.
+func RangeFrom(ctx context.Context) Range {
+	if current, ok := ctx.Value(rangeKey{}).(func() Range); ok {
 		return current()
 	}
-	return nil
+	return Range{}
 }

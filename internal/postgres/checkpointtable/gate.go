@@ -27,7 +27,7 @@ const (
 )
 
 // ErrNotCompared reports that it is not known yet whether a restart of the server was a restore.
-var ErrNotCompared = errors.New("the database has restarted, and older events wait until Kafka has been compared with it; see `ackafter status`")
+var ErrNotCompared = errors.New("the database has restarted, and older events and webhooks wait until Kafka has been compared with it; see `ackafter status`")
 
 // Gate keeps scheduled events and delayed retries from running ahead of a replay, and tells which stored
 // work may have run before a restore. Its callers ask it only when something is due, so it costs an idle
@@ -57,6 +57,14 @@ type verdict struct {
 // NewGate returns the Gate of a schema. It does not connect.
 func NewGate(schema string) *Gate {
 	return &Gate{schema: schema, readable: optional.NewSwitch(schema, "holding timers after a restore", ReadGrants), created: time.Now()}
+}
+
+// NewBriefGate is NewGate for a caller that keeps no Gate between its calls. Its bounded wait begins when
+// the server starts, because it would otherwise begin again with each call.
+func NewBriefGate(schema string) *Gate {
+	g := NewGate(schema)
+	g.created = time.Time{}
+	return g
 }
 
 // RetriesMayRun reports whether every partition has been compared and has caught up.
@@ -95,27 +103,25 @@ where subscriber_id = any ($1::text[]) and (reason = 'behind' or next_attempt_at
 	return drained, nil
 }
 
-// MayHaveRun reports whether an event that was written at the given time may have been handled before
-// a restore. It returns [ErrNotCompared] for as long as timers wait after a restart.
-func (g *Gate) MayHaveRun(ctx context.Context, db pgtx.Querier, written time.Time) (bool, error) {
+// CheckCompared returns [ErrNotCompared] if work that was stored at the given time must wait, because the
+// server has restarted since, and timers wait for that reason. Otherwise RestoredAt is now valid for it.
+func (g *Gate) CheckCompared(ctx context.Context, db pgtx.Querier, stored time.Time) error {
 	v, err := g.read(ctx, db)
 	if err != nil {
-		return false, err
+		return err
 	}
-	uncompared := func(h checkpoint.Hold) bool { return h.State == "" }
-	moved := func(h checkpoint.Hold) bool { return uncompared(h) && h.Restored }
-	switch {
-	case written.Before(v.restoredAt), slices.ContainsFunc(v.holds, moved):
-		return true, nil
-	case written.Before(v.startedAt) && slices.ContainsFunc(v.holds, uncompared):
-		return false, ErrNotCompared
+	restarted := func(h checkpoint.Hold) bool { return h.State == "" && !h.Restored }
+	if stored.Before(v.startedAt) && !stored.Before(v.restoredAt) && slices.ContainsFunc(v.holds, restarted) {
+		return ErrNotCompared
 	}
-	return false, nil
+	return nil
 }
 
-// Ends returns which messages of subscriber may have run before a restore, as of the latest verdict.
-// It is empty for a subscriber without checkpoints.
-func (g *Gate) Ends(subscriber string) replay.Ends { return g.cached().ends[subscriber] }
+// Replayed returns which stored messages of subscriber may have run before a restore, as of the latest verdict.
+func (g *Gate) Replayed(subscriber string) replay.Range {
+	v := g.cached()
+	return replay.Range{Ends: v.ends[subscriber], Before: v.restoredAt}
+}
 
 // RestoredAt returns when the last restore was detected, as of the latest verdict, or the zero time.
 func (g *Gate) RestoredAt() time.Time { return g.cached().restoredAt }
@@ -138,11 +144,7 @@ func (g *Gate) read(ctx context.Context, db pgtx.Querier) (verdict, error) {
 	v.holds = checkpoint.Holds(rows, min(uptime, time.Since(g.created)))
 	v.ends = checkpoint.Ends(rows)
 	v.startedAt = v.readAt.Add(-uptime) // a restore takes longer than clocks differ
-	for _, r := range rows {
-		if r.RestoredAt.After(v.restoredAt) {
-			v.restoredAt = r.RestoredAt
-		}
-	}
+	v.restoredAt = checkpoint.RestoredAt(rows, v.readAt.Add(verdictLifetime))
 	g.store(v)
 	return v, nil
 }
