@@ -14,7 +14,8 @@ import (
 
 // The limit is the formula of docs/kafka.md. Without compression, the pause also outlasts the group's timeouts.
 func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
-	const each, fetchBytes = 24, 2 << 20
+	const fetchBytes = 2 << 20
+	each := testmain.Size(120, 24) // the handled messages of one response must exceed the limit
 	partitions := testmain.Size(2, 32)
 	for _, codec := range testmain.Size([]kafkago.Compression{kafkago.Zstd}, []kafkago.Compression{0, kafkago.Snappy, kafkago.Zstd}) {
 		topic := kafkatest.New(t, kafkatest.Brokers(t), partitions)

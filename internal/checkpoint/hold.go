@@ -92,7 +92,7 @@ func holdOf(rows []Row, waited time.Duration) (hold Hold, ok bool) {
 func RestoredAt(rows []Row, now time.Time) (at time.Time) {
 	var moved, compared bool
 	for _, r := range rows {
-		moved = moved || r.Moved && r.State != Waiting && r.Age < abandonedAfter
+		moved = moved || (r.Moved && r.State != Waiting && r.Age < abandonedAfter)
 		compared = compared || r.ComparedFor > 0
 		if r.RestoredAt.After(at) {
 			at = r.RestoredAt

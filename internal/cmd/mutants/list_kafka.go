@@ -33,9 +33,9 @@ var kafkaMutants = []mutant{
 		"	w.unsettled[i].settled = true\n", "	for j := range i + 1 {\n		w.unsettled[j].settled = true\n	}\n", "./test/e2e", "TestKafkaKilledWithAGap"},
 	{"offsets are committed through the newest generation there is", "brokers/kafka/committer.go",
 		"func (c *committer) send(ctx context.Context, due map[*stream]*offset) error {\n",
-		"var newest sync.Map\n\nfunc (c *committer) send(ctx context.Context, due map[*stream]*offset) error {\n" +
-			"	if g, ok := newest.Load(c.gen.group); ok && g.(*assignment).generation > c.gen.generation {\n		c.gen = g.(*assignment)\n	}\n" +
-			"	newest.Store(c.gen.group, c.gen)\n",
+		"var newest = map[string]*assignment{}\n\nfunc (c *committer) send(ctx context.Context, due map[*stream]*offset) error {\n" +
+			"	if g, ok := newest[c.gen.group]; ok && g.generation > c.gen.generation {\n		c.gen = g\n	}\n" +
+			"	newest[c.gen.group] = c.gen\n",
 		"./brokers/kafka", "SlowerThan"},
 	{"a member that is stopped while it joins stays in the group", "brokers/kafka/membership.go",
 		"		case ctx.Err() != nil:\n", "		case ctx.Err() != nil:\n			m.member.id = \"\"\n", "module test/interop/kfake", "TestStoppedBefore"},
@@ -44,7 +44,7 @@ var kafkaMutants = []mutant{
 	{"aborted transactions are read", "brokers/kafka/internal/wire/transactions.go",
 		"func (f *abortFilter) apply(b *Batch) {\n", "func (f *abortFilter) apply(b *Batch) {\n	if f != nil {\n		return\n	}\n", "module test/interop/kfake", "TestReadCommitted"},
 	{"a database that is behind the committed offset is trusted", "internal/checkpoint/start.go",
-		" && record.Offset >= a.Committed && !undecided:", ":", "./brokers/kafka", "TestRewind$"},
+		" && record.Offset >= a.Committed && !undecided:", " && !undecided:", "./brokers/kafka", "TestRewind$"},
 	{"a message is claimed on a server whose checkpoints were not compared", "inbox/checkpoint_server.go",
 		"	if server != expected {\n", "	if server == \"\" {\n", "./brokers/kafka", "TestRewindAfterHiddenFailover"},
 }
