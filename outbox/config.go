@@ -135,16 +135,10 @@ func (c Config) idleTimeout() time.Duration {
 // callLimit returns limit, unless the publisher is a local consumer. That holds its events like the
 // unacknowledged deliveries of a broker, and its runner bounds and reports each wait.
 func (c Config) callLimit(limit time.Duration) time.Duration {
-	if c.isLocal() {
+	if _, local := unwrap.Find[sourcelink.Local](c.Publisher); local {
 		return math.MaxInt64
 	}
 	return limit
-}
-
-// isLocal reports whether the publisher is a consumer of the same database.
-func (c Config) isLocal() bool {
-	_, local := unwrap.Find[sourcelink.Local](c.Publisher)
-	return local
 }
 
 func (c Config) subscriber() string {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
-	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
@@ -47,7 +46,7 @@ func (l *lease) serve(ctx context.Context, serve func(context.Context, consumer.
 	var server sync.WaitGroup
 	server.Go(func() {
 		defer served()
-		err = serve(replay.WithRange(live, l.replayed), l.stream)
+		err = serve(live, l.stream)
 	})
 	l.lost = l.pollLoop(work, serving.Done())
 	if l.lost != nil {
@@ -59,9 +58,6 @@ func (l *lease) serve(ctx context.Context, serve func(context.Context, consumer.
 	_ = l.queue.settle(work, l.owner, acked, 0, 0) // on failure, the rows are redelivered
 	return err
 }
-
-// replayed returns which deliveries may have been handled before a restore.
-func (l *lease) replayed() replay.Range { return replay.Range{Before: l.gate.RestoredAt()} }
 
 // pollLoop calls fetchAndAck until done is closed or an error ends the lease.
 func (l *lease) pollLoop(ctx context.Context, done <-chan struct{}) error {
@@ -93,9 +89,6 @@ func (l *lease) fetchAndAck(ctx context.Context) error {
 	}
 	var last int64
 	for _, r := range rows {
-		if err := l.gate.CheckCompared(ctx, l.queue.pool, r.receivedAt); err != nil {
-			return err
-		}
 		r.Redelivered = r.seq <= l.redelivered
 		last = r.seq
 	}

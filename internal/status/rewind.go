@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
@@ -36,8 +37,12 @@ func (r *reader) rewinds(ctx context.Context) {
 	}
 	rows, uptime, err := checkpointtable.Read(ctx, r.tx, r.schema)
 	r.err = err
-	for _, hold := range checkpoint.Holds(rows, uptime) {
+	holds := checkpoint.Holds(rows, uptime)
+	for _, hold := range holds {
 		r.status.add(holdFinding(hold))
+	}
+	if len(holds) == 0 {
+		r.retriesOfReplay(ctx, rows)
 	}
 	var reported []string
 	for _, row := range rows {
@@ -49,6 +54,28 @@ func (r *reader) rewinds(ctx context.Context) {
 				Advice: decisionAdvice(row.Subscriber, " --gaps"),
 			})
 		}
+	}
+}
+
+// retriesOfReplay reports scheduled events that wait for the stored messages of a recent replay.
+func (r *reader) retriesOfReplay(ctx context.Context, rows []checkpoint.Row) {
+	var replayed []string
+	for _, row := range rows {
+		if time.Since(row.RestoredAt) < checkpointtable.DrainWait {
+			replayed = append(replayed, row.Subscriber)
+		}
+	}
+	if replayed == nil {
+		return
+	}
+	var pending bool
+	pending, r.err = checkpointtable.RetriesArePending(ctx, r.tx, r.schema, replayed)
+	if pending {
+		r.status.add(Finding{
+			Level: Warning, Code: TimersWaiting,
+			Text:   "all scheduled events wait for the retries of the messages that were read again, for at most three minutes",
+			Advice: "`ackafter failures list` shows those messages.",
+		})
 	}
 }
 

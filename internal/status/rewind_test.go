@@ -76,3 +76,20 @@ values ('stock', 'm', 'failed', 'timeout', 1, now() - interval '1 hour', '', '',
 	require.GreaterOrEqual(t, overdue, 0)
 	require.Contains(t, s.Findings[overdue].Advice, "ackafter rewinds list")
 }
+
+func TestTimersThatWaitForTheRetriesOfAReplayAreReported(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.MustExec(t, `insert into %s.checkpoints (subscriber_id, group_id, topic, topic_id, partition, restored_at) values ('billing', '', '', '', 0, now());
+insert into %s.processed_messages (subscriber_id, message_id) values ('billing', 'a');
+insert into %s.failed_messages (subscriber_id, message_id, reason, error, attempts, message_type, topic, header_keys, header_values, position, next_attempt_at)
+values ('billing', 'a', 'failed', '', 3, '', '', '{}', '{}', '', now() + interval '90 seconds')`)
+	timersWait := func() bool {
+		s, err := status.Read(t.Context(), db.Pool, db.Schema)
+		require.NoError(t, err)
+		return slices.ContainsFunc(s.Findings, func(f status.Finding) bool { return f.Code == status.TimersWaiting })
+	}
+	require.True(t, timersWait())
+	db.MustExec(t, "update %s.failed_messages set next_attempt_at = null")
+	require.False(t, timersWait())
+}

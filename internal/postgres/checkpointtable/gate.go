@@ -22,12 +22,12 @@ const (
 	verdictLifetime = time.Second
 	// reportInterval is how often a wait is logged.
 	reportInterval = time.Minute
-	// drainWait bounds how long events wait for stored messages, because a key may stay blocked.
-	drainWait = 3 * time.Minute
+	// DrainWait bounds how long events wait for stored messages, because a key may stay blocked.
+	DrainWait = 3 * time.Minute
 )
 
 // ErrNotCompared reports that it is not known yet whether a restart of the server was a restore.
-var ErrNotCompared = errors.New("the database has restarted, and older events and webhooks wait until Kafka has been compared with it; see `ackafter status`")
+var ErrNotCompared = errors.New("the database has restarted, and older local events and webhooks wait until Kafka has been compared with it; see `ackafter status`")
 
 // Gate keeps scheduled events and delayed retries from running ahead of a replay, and tells which stored
 // work may have run before a restore. Its callers ask it only when something is due, so it costs an idle
@@ -90,17 +90,26 @@ func (g *Gate) EventsMayRun(ctx context.Context, db pgtx.Querier, log *slog.Logg
 	if subscribers == nil {
 		return true, nil
 	}
-	rows, _ := db.Query(ctx, `select not exists (select from `+pgx.Identifier{g.schema, "failed_messages"}.Sanitize()+`
+	pending, err := RetriesArePending(ctx, db, g.schema, subscribers)
+	if err != nil {
+		return false, err
+	}
+	if !pending {
+		g.forgetReplay()
+	}
+	return !pending, nil
+}
+
+// RetriesArePending reports whether subscribers have stored messages that can run within DrainWait.
+func RetriesArePending(ctx context.Context, db pgtx.Querier, schema string, subscribers []string) (bool, error) {
+	rows, _ := db.Query(ctx, `select exists (select from `+pgx.Identifier{schema, "failed_messages"}.Sanitize()+`
 where subscriber_id = any ($1::text[]) and (reason = 'behind' or next_attempt_at <= pg_catalog.now() + $2::interval))`,
-		pgx.QueryExecModeExec, subscribers, drainWait)
-	drained, err := pgx.CollectExactlyOneRow(rows, pgx.RowTo[bool])
+		pgx.QueryExecModeExec, subscribers, DrainWait)
+	pending, err := pgx.CollectExactlyOneRow(rows, pgx.RowTo[bool])
 	if err != nil {
 		return false, fmt.Errorf("look for the retries of a replay: %w", err)
 	}
-	if drained {
-		g.forgetReplay()
-	}
-	return drained, nil
+	return pending, nil
 }
 
 // CheckCompared returns [ErrNotCompared] if work that was stored at the given time must wait, because the
@@ -183,7 +192,7 @@ func (g *Gate) reportIsDue() bool {
 func (g *Gate) recentlyReplayed() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if time.Since(g.replayedAt) > drainWait {
+	if time.Since(g.replayedAt) > DrainWait {
 		g.replayed = nil
 	}
 	return slices.Clone(g.replayed)
