@@ -185,6 +185,25 @@ func TestLocalEventsOlderThanARestoreMayHaveRunBefore(t *testing.T) {
 	f.eventually(func() bool { return len(f.booked()) == 3 })
 }
 
+// The event is in the process's memory when the database is replaced.
+func TestLocalEventInFlightDuringARestoreMayHaveRunBefore(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	var restore sync.Once
+	f.startLocal(func(ctx context.Context, _ *consumer.Message) error {
+		if _, replayed := replay.From(ctx); replayed {
+			return nil
+		}
+		restore.Do(func() {
+			f.MustExec(t, `insert into %s.checkpoints (subscriber_id, group_id, topic, topic_id, partition, restored_at) values ('', '', '', '', 0, now())`)
+		})
+		return consumer.ErrContention // repeats the attempt from memory, as an outage does
+	})
+	f.command(nil, "a-1")
+	f.eventually(func() bool { return len(f.booked()) == 1 })
+	require.NotContains(t, f.log.String(), "set aside")
+}
+
 // The messages have no time, and their age starts again when they are postponed after a wait behind another.
 func TestRetryOlderThanARestoreMayHaveRunBefore(t *testing.T) {
 	t.Parallel()

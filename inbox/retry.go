@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 	"github.com/ackafter/ackafter/internal/recovery"
-	"github.com/ackafter/ackafter/internal/replay"
 )
 
 type (
@@ -111,19 +109,6 @@ func (s *retrySession) retry(ctx context.Context, apply applyFunc, failed failed
 	return &fs[0], nil
 }
 
-// withReplay tells the handlers of fs which messages may have run before a restore. A message that was
-// stored before it, but has no earlier time of its own, gets the time at which it was stored; see storeSQL.
-func (s *retrySession) withReplay(ctx context.Context, fs []consumer.Failure) context.Context {
-	replayed := s.in.timers.Replayed(s.subscriber)
-	for _, f := range fs {
-		stored := time.Now().Add(-f.Age)
-		if m := f.Message; stored.Before(replayed.Before) && (m.Time.Unix() <= 0 || m.Time.After(stored)) {
-			m.Time = stored
-		}
-	}
-	return replay.WithRange(ctx, func() replay.Range { return replayed })
-}
-
 // run calls the handlers, and commits their changes together with the removal of fs. It returns the next
 // batch if it has sent that with the commit.
 func (s *retrySession) run(ctx context.Context, b *retryBatch, fs []consumer.Failure, apply applyFunc) (next *retryBatch, err error) {
@@ -141,7 +126,7 @@ func (s *retrySession) run(ctx context.Context, b *retryBatch, fs []consumer.Fai
 	} else if s.in.canDefer {
 		attempt.Encoder = &s.encoder
 	}
-	done, err := s.conn.Run(s.withReplay(s.handlerContext(ctx), fs), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+	done, err := s.conn.Run(s.withRetriedRange(s.handlerContext(ctx), fs), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
 		err := apply(ctx, tx, fs[0])
 		if position != nil && txguard.AttemptOf(tx).Messages[0] != ms[0] {
 			position = nil // Claim has recorded the real ID

@@ -12,6 +12,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/txguard"
 	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
@@ -133,6 +134,12 @@ func (s *session) handle(ctx context.Context, c *claim,
 	}
 	if s.options.KeepOrder && len(fresh) < len(c.ms) {
 		attempt.Duplicates, err = s.knownDuplicates(ctx, c)
+		if err != nil {
+			return done, err
+		}
+	}
+	if replay.HasStoredSource(ctx) {
+		ctx, err = s.withStoredRange(ctx, fresh)
 		if err != nil {
 			return done, err
 		}

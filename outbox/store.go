@@ -13,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/timeline"
 	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
@@ -21,7 +20,6 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
-	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -132,19 +130,6 @@ func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, e
 		return 0, fmt.Errorf("move due events from outbox_scheduled: %w", err)
 	}
 	return events, nil
-}
-
-// markReplayed adds replay.Header to the entries that may have been handled before a restore.
-func (s *store) markReplayed(ctx context.Context, db pgtx.Querier, entries []*entry) error {
-	for _, e := range entries {
-		if err := s.timers.CheckCompared(ctx, db, e.Time); err != nil {
-			return err
-		}
-		if _, marked := e.Headers.Lookup(replay.Header); !marked && e.Time.Before(s.timers.RestoredAt()) {
-			e.Headers = append(e.Headers, consumer.Header{Key: replay.Header, Value: e.Time.AppendFormat(nil, time.RFC3339Nano)})
-		}
-	}
-	return nil
 }
 
 // renewLeases extends the leases of the given calls, and deletes all expired ones.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
+	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
@@ -46,7 +47,7 @@ func (l *lease) serve(ctx context.Context, serve func(context.Context, consumer.
 	var server sync.WaitGroup
 	server.Go(func() {
 		defer served()
-		err = serve(live, l.stream)
+		err = serve(replay.WithStoredSource(live), l.stream)
 	})
 	l.lost = l.pollLoop(work, serving.Done())
 	if l.lost != nil {

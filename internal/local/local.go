@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/replay"
 )
 
 // Queue is both the consumer.Source and the brokers.Publisher of one destination. It serves one run
@@ -39,6 +40,11 @@ func New(destination, subscriber string) *Queue {
 		SetAsideUnidentified: true,
 	})
 	return q
+}
+
+// Run implements consumer.Source.
+func (q *Queue) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
+	return q.Source.Run(replay.WithStoredSource(ctx), serve)
 }
 
 func (q *Queue) serve(ctx context.Context, source *push.Source) (err error) {

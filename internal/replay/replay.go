@@ -86,3 +86,14 @@ func RangeFrom(ctx context.Context) Range {
 	}
 	return Range{}
 }
+
+type storedKey struct{}
+
+// WithStoredSource returns the context for the streams of a source that keeps its messages in the
+// inbox's database. The inbox then provides their Range, because it sees a restore first.
+func WithStoredSource(ctx context.Context) context.Context {
+	return context.WithValue(ctx, storedKey{}, true)
+}
+
+// HasStoredSource reports whether ctx comes from WithStoredSource.
+func HasStoredSource(ctx context.Context) bool { return ctx.Value(storedKey{}) != nil }

@@ -1,0 +1,39 @@
+package inbox
+
+import (
+	"context"
+	"time"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/replay"
+)
+
+// withStoredRange tells the handlers of local events and webhooks which of them may have run before a
+// restore. It asks on each attempt, because a process may keep a message in memory throughout a restore.
+func (s *session) withStoredRange(ctx context.Context, ms []*consumer.Message) (context.Context, error) {
+	limited, cancel := context.WithTimeout(ctx, s.in.cfg.ClaimTimeout)
+	defer cancel()
+	for _, m := range ms {
+		if err := s.in.timers.CheckCompared(limited, s.conn.Pooled, m.Time); err != nil {
+			return ctx, s.classifyClaimError(ctx, err)
+		}
+	}
+	return s.withRange(ctx), nil
+}
+
+// withRetriedRange does the same for retries, which have waited for the comparison. A message that was stored
+// before the restore, but has no earlier time of its own, gets the time at which it was stored; see storeSQL.
+func (s *session) withRetriedRange(ctx context.Context, fs []consumer.Failure) context.Context {
+	for _, f := range fs {
+		stored := time.Now().Add(-f.Age)
+		if m := f.Message; stored.Before(s.in.timers.RestoredAt()) && (m.Time.Unix() <= 0 || m.Time.After(stored)) {
+			m.Time = stored
+		}
+	}
+	return s.withRange(ctx)
+}
+
+func (s *session) withRange(ctx context.Context) context.Context {
+	replayed := s.in.timers.Replayed(s.subscriber)
+	return replay.WithRange(ctx, func() replay.Range { return replayed })
+}
