@@ -138,10 +138,7 @@ func TestIdlePollPassesNoDeadRows(t *testing.T) {
 // A failed retry finds its row several times, whatever the statistics say.
 func TestSingleRetryReadsFewPages(t *testing.T) {
 	t.Parallel()
-	for name, before := range map[string]string{
-		"small table": "vacuum analyze %s.failed_messages",
-		"empty pages": "vacuum (analyze, truncate false) %s.failed_messages",
-	} {
+	for name, pages := range map[string]int{"small table": 1, "empty pages": 500} {
 		t.Run(name, func(t *testing.T) {
 			b := newPlanFixture(t)
 			b.store(20*planBacklog, 20*planBacklog)
@@ -151,8 +148,11 @@ func TestSingleRetryReadsFewPages(t *testing.T) {
 					func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Stored })
 				require.ErrorIs(t, err, errHandler)
 			}
-			b.MustExec(t, "delete from %s.failed_messages where message_id <> '0'")
-			b.MustExec(t, before)
+			// What a vacuum leaves depends on the snapshots of other tests, so the test sets the statistics.
+			b.MustExec(t, "truncate %s.failed_messages")
+			b.MustExec(t, "insert into %s.failed_messages overriding system value select * from %s.saved where message_id = '0'")
+			b.MustExec(t, "analyze %s.failed_messages")
+			b.MustExec(t, "update pg_class set relpages = $1 where oid = '%s.failed_messages'::regclass", pages)
 			for range 10 {
 				fail()
 			}
