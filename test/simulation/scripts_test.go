@@ -111,7 +111,8 @@ func (s *script) episode(fault error, d time.Duration, calm bool) {
 			s.disturb()
 		}
 	}
-	blocked := s.count("failed_messages where reason = 'behind' and failed_at < now() - interval '70 seconds'") > 0
+	// The log has a line each minute. In a shorter fault, older messages are the backlog of the previous one.
+	blocked := d > 70*time.Second && s.count("failed_messages where reason = 'behind' and failed_at < now() - interval '70 seconds'") > 0
 	if blocked && fault == errBug && calm {
 		require.Greater(s.t, len(s.log.with("messages wait behind")), logged, "%s: a blocked key is silent", what)
 	}
