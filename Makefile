@@ -102,7 +102,7 @@ microbench: $(services) bench-parts ## Run the Go benchmarks
 
 .PHONY: mutants
 mutants: $(services) ## Inject defects and check that the tests catch each one
-	$(services) -install $(test_packages) run -- go run ./internal/cmd/mutants -only '$(MUTANTS)'
+	ACKAFTER_FSYNC=off $(services) -install $(test_packages) run -- go run ./internal/cmd/mutants -only '$(MUTANTS)'
 
 .PHONY: soak
 soak: $(services) ## Kill workers, restart servers and cut connections under load, and audit the result (10 minutes)
