@@ -59,23 +59,21 @@ func (r *reader) rewinds(ctx context.Context) {
 
 // retriesOfReplay reports scheduled events that wait for the stored messages of a recent replay.
 func (r *reader) retriesOfReplay(ctx context.Context, rows []checkpoint.Row) {
-	var replayed []string
+	var checked []string
 	for _, row := range rows {
-		if time.Since(row.RestoredAt) < checkpointtable.DrainWait {
-			replayed = append(replayed, row.Subscriber)
+		if r.err != nil || time.Since(row.RestoredAt) >= checkpointtable.DrainWait || slices.Contains(checked, row.Subscriber) {
+			continue
 		}
-	}
-	if replayed == nil {
-		return
-	}
-	var pending bool
-	pending, r.err = checkpointtable.RetriesArePending(ctx, r.tx, r.schema, replayed)
-	if pending {
-		r.status.add(Finding{
-			Level: Warning, Code: TimersWaiting,
-			Text:   "all scheduled events wait for the retries of the messages that were read again, for at most three minutes",
-			Advice: "`ackafter failures list` shows those messages.",
-		})
+		checked = append(checked, row.Subscriber)
+		var pending bool
+		pending, r.err = checkpointtable.RetriesArePending(ctx, r.tx, r.schema, []string{row.Subscriber})
+		if pending {
+			r.status.add(Finding{
+				Level: Warning, Code: TimersWaiting, Subscriber: row.Subscriber,
+				Text:   "all scheduled events wait for the replayed messages that have failed or are blocked, for at most three minutes",
+				Advice: "`ackafter failures list` shows those messages.",
+			})
+		}
 	}
 }
 

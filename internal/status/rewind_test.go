@@ -87,7 +87,9 @@ values ('billing', 'a', 'failed', '', 3, '', '', '{}', '{}', '', now() + interva
 	timersWait := func() bool {
 		s, err := status.Read(t.Context(), db.Pool, db.Schema)
 		require.NoError(t, err)
-		return slices.ContainsFunc(s.Findings, func(f status.Finding) bool { return f.Code == status.TimersWaiting })
+		return slices.ContainsFunc(s.Findings, func(f status.Finding) bool {
+			return f.Code == status.TimersWaiting && f.Subscriber == "billing"
+		})
 	}
 	require.True(t, timersWait())
 	db.MustExec(t, "update %s.failed_messages set next_attempt_at = null")
