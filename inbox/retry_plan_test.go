@@ -135,6 +135,21 @@ func TestIdlePollPassesNoDeadRows(t *testing.T) {
 	require.Less(t, b.fewestPages(func() { require.Nil(t, b.retry(ctx)) }), 10)
 }
 
+// The server keeps the plan that it chose for the empty table.
+func TestIdlePollReadsFewPagesOfASuddenBacklog(t *testing.T) {
+	b := newPlanFixture(t)
+	b.MustExec(t, "vacuum analyze %s.failed_messages")
+	ctx := recovery.WithDrain(t.Context(), &recovery.Drain[consumer.Failure]{More: func() bool { return false }, OnCount: func(int64) {}})
+	poll := func() { require.Nil(t, b.retry(ctx)) }
+	for range 10 { // the server considers a generic plan after five executions
+		poll()
+	}
+
+	b.store(5*planBacklog, 1)
+	b.MustExec(t, "update %s.failed_messages set next_attempt_at = null where message_id = '0'")
+	require.Less(t, b.fewestPages(poll), 20)
+}
+
 // A failed retry finds its row several times, whatever the statistics say.
 func TestSingleRetryReadsFewPages(t *testing.T) {
 	t.Parallel()

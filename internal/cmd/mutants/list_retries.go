@@ -26,7 +26,7 @@ var retriesMutants = []mutant{
 	{"retries: a failed attempt releases a message to a wrong MessageID", "consumer/retry_poller_attempt.go",
 		"if f.awaitsOwnID() && !", "if false && !", "./test/simulation", "LeavesAFailedRetry"},
 	{"retries: a poll and a claim depend on statistics", "inbox/sql_order.go",
-		"generate_series(1, 1000) copies", "generate_series(1, 1) copies", ".", "PagesReadDoNotGrow"},
+		"generate_series(1, 1000) copies", "generate_series(1, 1) copies", "./inbox", "SuddenBacklog"},
 	{"retries: an idle poll has no floor", "inbox/retry_take.go",
 		"if s.request.OnCount != nil {", "if false {", "./inbox", "IdlePoll"},
 	{"retries: a row is found through any index", "inbox/sql.go",
