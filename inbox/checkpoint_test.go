@@ -36,7 +36,7 @@ func TestRewindNeedsItsMigration(t *testing.T) {
 func TestCheckpointsWaitUntilARestoreHasAddedTheKey(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.MustExec(t, "alter table %s.checkpoints drop constraint checkpoints_pkey")
-	_, _, err := b.Checkpoints(subscriber).Open(b.ctx, checkpoint.Partition{Group: "billing", Topic: "payments"}, nil)
+	_, err := b.Checkpoints(subscriber).Open(b.ctx, checkpoint.Partition{Group: "billing", Topic: "payments"}, nil)
 	require.ErrorContains(t, err, "wait for the restore to finish")
 	require.Zero(t, b.Int(t, "select count(*) from %s.checkpoints"))
 }

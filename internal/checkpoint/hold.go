@@ -22,7 +22,9 @@ type Row struct {
 	Subscriber string
 	Partition  Partition
 	Record
-	// RestoredAt is when a worker last detected a restore, or zero.
+	// Stale reports that the record was last compared with Kafka on another server, or before a restart.
+	Stale bool
+	// RestoredAt is when a worker last detected a restore, or an operator declared one, or zero.
 	RestoredAt time.Time
 	// ComparedFor is the time since the first comparison on this server, or zero if there was none.
 	ComparedFor time.Duration

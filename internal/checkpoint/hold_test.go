@@ -11,9 +11,9 @@ import (
 
 func TestHolds(t *testing.T) {
 	t.Parallel()
-	restarted := Row{Record: Record{Stale: true}}
-	moved := Row{Record: Record{Stale: true, Moved: true}}
-	abandoned := Row{Record: Record{Stale: true, Moved: true, Age: abandonedAfter}}
+	restarted := Row{Stale: true}
+	moved := Row{Stale: true, Record: Record{Moved: true}}
+	abandoned := Row{Stale: true, Record: Record{Moved: true, Age: abandonedAfter}}
 	started := Row{ComparedFor: time.Hour, Record: Record{State: Started}}
 	waiting := Row{Record: Record{State: Waiting}}
 	for name, c := range map[string]struct {
@@ -64,8 +64,8 @@ func TestRestoredAt(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	earlier := now.Add(-time.Hour)
-	moved := Row{Record: Record{Stale: true, Moved: true}}
-	require.Zero(t, RestoredAt([]Row{{Record: Record{Stale: true}}}, now), "a restart")
+	moved := Row{Stale: true, Record: Record{Moved: true}}
+	require.Zero(t, RestoredAt([]Row{{Stale: true}}, now), "a restart")
 	require.Equal(t, now, RestoredAt([]Row{moved}, now), "Kafka is unavailable")
 	require.Equal(t, earlier, RestoredAt([]Row{moved, {ComparedFor: time.Hour, RestoredAt: earlier}}, now), "one subscriber is stopped")
 }

@@ -29,9 +29,9 @@ type Store interface {
 	Check(ctx context.Context) error
 	// Load returns the server, which must be writable, and the records that exist for partitions.
 	Load(ctx context.Context, partitions []Partition) (server string, records map[Partition]Record, err error)
-	// Open adds a record without a series, unless p has a record, and returns Record.Stale and Record.Moved.
-	// It fails while the store is being restored. If the store cannot keep comparisons and gaps, Open logs that once.
-	Open(ctx context.Context, p Partition, log *slog.Logger) (stale, moved bool, err error)
+	// Open adds a record without a series, unless p has a record, and returns Record.Moved. It fails
+	// while the store is being restored. If the store cannot keep comparisons and gaps, Open logs that once.
+	Open(ctx context.Context, p Partition, log *slog.Logger) (moved bool, err error)
 	// SetRestored records the current time as Row.RestoredAt.
 	SetRestored(ctx context.Context, p Partition) error
 	// SetCompared records that the checkpoint of p has been compared with Kafka on server.
@@ -63,8 +63,6 @@ type Record struct {
 	// ended, it is the first offset that cannot have run before the restore. It is negative if there was none.
 	RewindFrom int64
 
-	// Stale reports that the partition was last compared with Kafka on another server, or before a restart.
-	Stale bool
 	// Moved reports that the partition, under any topic ID, was last compared in a database from which this
 	// one was copied, by a restore or by asynchronous replication. A restart does not count.
 	Moved bool

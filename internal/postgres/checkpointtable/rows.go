@@ -19,7 +19,7 @@ import (
 const ServerSQL = `pg_catalog.concat((extract(epoch from pg_catalog.pg_postmaster_start_time()) * 1000000)::int8, ' ',
 	pg_catalog.pg_relation_filepath(pg_catalog.to_regclass($1::text)))`
 
-// StaleSQL computes checkpoint.Record.Stale for the row c, given the name of the table as $1.
+// StaleSQL computes checkpoint.Row.Stale for the row c, given the name of the table as $1.
 const StaleSQL = `coalesce(c.server <> (select ` + ServerSQL + `), false)`
 
 // wasRunningSQL reports whether this server was already running when the row c was last written.
@@ -27,10 +27,12 @@ const wasRunningSQL = `greatest(c.saved_at, c.compared_at) > pg_catalog.pg_postm
 
 // movedSQL computes checkpoint.Record.Moved for the row c, given the name of the table as $1, except
 // after point-in-time recovery. A server that was running when another one wrote the row was its standby.
+// A restored disk snapshot looks like a restart, so an operator declares it in restored_at.
 // The functions that report the WAL timeline would be more direct, but some managed services reject them.
 const movedSQL = `coalesce(` + StaleSQL + ` and (
 	pg_catalog.split_part(c.server, ' ', 2) <> (select pg_catalog.pg_relation_filepath(pg_catalog.to_regclass($1::text)))
-	or not c.synchronous and ` + wasRunningSQL + `), false)`
+	or not c.synchronous and ` + wasRunningSQL + `
+	or c.restored_at > pg_catalog.pg_postmaster_start_time()), false)`
 
 // ReadGrants is what [Read] needs.
 var ReadGrants = pgtx.Grants{"checkpoints": "select, select (server)"}

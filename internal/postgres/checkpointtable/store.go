@@ -93,40 +93,40 @@ from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality 
 var errStandby = &pgconn.PgError{Severity: "ERROR", Code: pgerr.ReadOnlyTransaction, Message: "the server is a standby, whose checkpoints may lag"}
 
 // Open implements checkpoint.Store.
-func (s Store) Open(ctx context.Context, p checkpoint.Partition, log *slog.Logger) (stale, moved bool, err error) {
+func (s Store) Open(ctx context.Context, p checkpoint.Partition, log *slog.Logger) (moved bool, err error) {
 	sql := `insert into ` + Name(s.schema) + ` (subscriber_id, group_id, topic, topic_id, partition)
 values ($1::text, $2::text, $3::text, $4::text, $5::int4) on conflict (subscriber_id, group_id, topic, topic_id, partition) do nothing`
 	err = s.query(ctx, sql, []any{s.Subscriber, p.Group, p.Topic, p.TopicID, p.Number}, ignoreRows)
 	if pgerr.Is(err, pgerr.InvalidColumnReference) { // pg_restore adds keys after all rows
-		return false, false, fmt.Errorf("the table checkpoints has no primary key: wait for the restore to finish, or repeat one that has failed: %w", err)
+		return false, fmt.Errorf("the table checkpoints has no primary key: wait for the restore to finish, or repeat one that has failed: %w", err)
 	}
 	if err != nil {
-		return false, false, err
+		return false, err
 	}
 	if _, err := s.replays.On(ctx, s.pool, log); err != nil {
-		return false, false, err
+		return false, err
 	}
-	return s.serverChange(ctx, p)
+	return s.moved(ctx, p)
 }
 
-// serverChange computes Stale and Moved of a checkpoint.Record. It reads the partition's latest row,
-// because a mirror of the topic in another region has another ID.
-func (s Store) serverChange(ctx context.Context, p checkpoint.Partition) (stale, moved bool, err error) {
-	sql := `select ` + StaleSQL + `, ` + movedSQL + `, ` + StaleSQL + ` and not ` + wasRunningSQL + `
+// moved computes checkpoint.Record.Moved. It reads the partition's latest row, because a mirror of the
+// topic in another region has another ID.
+func (s Store) moved(ctx context.Context, p checkpoint.Partition) (moved bool, err error) {
+	sql := `select ` + movedSQL + `, ` + StaleSQL + ` and not ` + wasRunningSQL + `
 from ` + Name(s.schema) + ` c
 where (c.subscriber_id, c.topic, c.partition) = ($2::text, $3::text, $4::int4)
 order by greatest(c.saved_at, c.compared_at) desc nulls last limit 1`
 	var startedSince bool
-	err = s.queryOptional(ctx, sql, []any{Name(s.schema), s.Subscriber, p.Topic, p.Number}, scanInto(&stale, &moved, &startedSince))
+	err = s.queryOptional(ctx, sql, []any{Name(s.schema), s.Subscriber, p.Topic, p.Number}, scanInto(&moved, &startedSince))
 	if err != nil || moved || !startedSince {
-		return stale, moved, err
+		return moved, err
 	}
 	// Point-in-time recovery sets this time, and crash recovery does not. Some managed services reject the function.
 	err = s.query(ctx, `select pg_catalog.pg_last_xact_replay_timestamp() is not null`, nil, scanInto(&moved))
 	if pgerr.Code(err) != "" && !pgerr.IsTransient(err) {
-		return stale, false, nil
+		return false, nil
 	}
-	return stale, moved, err
+	return moved, err
 }
 
 // SetRestored implements checkpoint.Store.

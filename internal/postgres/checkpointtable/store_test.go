@@ -35,7 +35,7 @@ func TestMovedTellsRecoveryOfACopyFromCrashRecovery(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(pool.Close)
 		store := checkpointtable.Store{Table: checkpointtable.New(pool, db.Schema), Subscriber: "billing"}
-		_, moved, err := store.Open(ctx, orders, slog.New(slog.DiscardHandler))
+		moved, err := store.Open(ctx, orders, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		return store, moved
 	}
