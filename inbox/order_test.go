@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
+	"github.com/ackafter/ackafter/internal/recovery"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -112,6 +113,29 @@ func TestKeepOrderFinishedMeanwhile(t *testing.T) {
 	require.Equal(t, "during the attempt", due())
 	b.setAside(behind("too late"))
 	require.Equal(t, "too late", due())
+}
+
+// A busy key nearly always has an open claim, so a drain that had to wait for those would hardly advance.
+func TestKeepOrderRetriesDuringAClaimOfTheKey(t *testing.T) {
+	t.Parallel()
+	for name, claimed := range map[string][]string{"one key": {"a2"}, "several keys": {"a2", "b1"}} {
+		t.Run(name, func(t *testing.T) {
+			b := newFixture(t, inbox.Config{})
+			b.setAside(consumer.Failure{Message: &consumer.Message{ID: "a1", Key: []byte("a")}, Reason: consumer.ReasonFailed})
+			var ms []*consumer.Message
+			for _, id := range claimed {
+				ms = append(ms, &consumer.Message{ID: id, Key: []byte(id[:1])})
+			}
+			ctx := recovery.WithClaimOptions(t.Context(), recovery.ClaimOptions{KeepOrder: true})
+			var retried *consumer.Failure
+			_, err := b.Inbox.Process(ctx, subscriber, ms, func(context.Context, pgx.Tx, []*consumer.Message) (err error) {
+				retried, err = b.retry(succeed)
+				return err
+			})
+			require.NoError(t, err)
+			require.NotNil(t, retried)
+		})
+	}
 }
 
 // Failed messages run in key order when an operator makes all of them due.

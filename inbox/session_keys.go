@@ -21,6 +21,9 @@ import (
 // The server's lock table is small, so a batch locks only those keys that have a row in failed_messages.
 // No other key can be retried meanwhile, because a stream starts a message only after it has stored
 // the earlier ones with the same key.
+//
+// With KeepOrder, no handler runs for a new message of such a key. The claim then leaves a draining key
+// unlocked, because a retry skips a locked key, and storing new messages would keep interrupting the drain.
 
 // maxKeyLocks is the number of keys that one transaction locks at most. It is the default of
 // max_locks_per_transaction.
@@ -81,6 +84,7 @@ func (s *session) addKeyLookup(p *pipeline.Pipeline, c *claim) {
 	if s.options.KeepOrder {
 		c.keys.states = map[string]recovery.KeyState{}
 	}
+	keepOrder := strconv.FormatBool(s.options.KeepOrder)
 	switch {
 	case len(keys) == 0:
 	case len(keys) == 1 && !s.options.KeepOrder:
@@ -90,9 +94,9 @@ func (s *session) addKeyLookup(p *pipeline.Pipeline, c *claim) {
 			}
 		}
 	case len(keys) == 1:
-		p.Add(s.in.sql.storedKey, s.subscriber, keys[0]).OnRow = c.keys.scan
+		p.Add(s.in.sql.storedKey, s.subscriber, keys[0], keepOrder).OnRow = c.keys.scan
 	default:
-		p.Add(s.in.sql.storedKeys, s.subscriber, keys).OnRow = c.keys.scan
+		p.Add(s.in.sql.storedKeys, s.subscriber, keys, keepOrder).OnRow = c.keys.scan
 	}
 }
 

@@ -28,13 +28,15 @@ const inIndexOrder = `, pg_catalog.generate_series(1, 1000) copies`
 const behindSQL = `select exists (select from (select $2::bytea) given (k), {failed} where ` + ofKey + `)`
 
 // storedKeysSQL returns those of the keys $2 that have a row, whether each is draining, and whether its
-// lock was granted; see maxKeyLocks. The server would plan it anew each time, so one key has storedKeySQL.
+// lock was granted; see maxKeyLocks. $3 is consumer.Config.KeepOrder, with which a draining key is not locked.
+// The server would plan the statement anew each time, so one key has storedKeySQL.
 const (
 	storedKeysSQL = storedKeyColumns + ` from unnest($2::bytea[]) given (k), ` + headOfKey
 	storedKeySQL  = storedKeyColumns + ` from (select $2::bytea) given (k), ` + headOfKey
 
 	storedKeyColumns = `select k, draining,
-	case when row_number() over () <= {max key locks} then pg_catalog.pg_try_advisory_xact_lock_shared({lock of k}) end`
+	case when row_number() over () <= {max key locks} and not ($3::text::bool and draining)
+		then pg_catalog.pg_try_advisory_xact_lock_shared({lock of k}) end`
 	headOfKey = `lateral (select message_id, reason, ` + draining + ` as draining from {failed} f` + inIndexOrder + `
 		where ` + ofKey + ` order by sequence limit 1) head`
 )

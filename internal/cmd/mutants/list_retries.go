@@ -27,6 +27,8 @@ var retriesMutants = []mutant{
 		"if f.awaitsOwnID() && !", "if false && !", "./test/simulation", "LeavesAFailedRetry"},
 	{"retries: a poll and a claim depend on statistics", "inbox/sql_order.go",
 		"generate_series(1, 1000) copies", "generate_series(1, 1) copies", "./inbox", "SuddenBacklog"},
+	{"retries: new messages lock a draining key", "inbox/sql_order.go",
+		"not ($3::text::bool and draining)", "not ($3::text::bool and false)", "./inbox", "DuringAClaim"},
 	{"retries: an idle poll has no floor", "inbox/retry_take.go",
 		"if s.request.OnCount != nil {", "if false {", "./inbox", "IdlePoll"},
 	{"retries: a row is found through any index", "inbox/sql.go",
