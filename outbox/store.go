@@ -99,35 +99,39 @@ func (s *store) begin() *pgx.Batch {
 func (s *store) transact(ctx context.Context, add func(*pgx.Batch)) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {
-		b := s.begin()
-		add(b)
-		b.Queue("commit")
-		return conn.SendBatch(ctx, b).Close()
-	})
+	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error { return s.transactOn(ctx, conn, add) })
 	return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
+}
+
+func (s *store) transactOn(ctx context.Context, conn *pgxpool.Conn, add func(*pgx.Batch)) error {
+	b := s.begin()
+	add(b)
+	b.Queue("commit")
+	return conn.SendBatch(ctx, b).Close()
 }
 
 // enqueueDue moves one batch of due events from outbox_scheduled to the outbox. It moves none while
 // a replay may still cancel them.
 func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, err error) {
-	gateCtx, cancel := context.WithTimeout(ctx, s.timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	if open, err := s.timers.EventsMayRun(gateCtx, s.pool, log); !open {
-		return 0, err
-	}
-	err = s.transact(ctx, func(b *pgx.Batch) {
-		b.Queue(s.sql.lockScheduled, int32(outboxrow.Lane(s.destination, "")))
-		b.Queue(s.sql.enqueueDue, s.destination, s.timers.RestoredAt()).Exec(func(tag pgconn.CommandTag) error {
-			events = int(tag.RowsAffected())
-			return nil
+	err = pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {
+		if open, err := s.timers.EventsMayRun(ctx, conn, log); !open {
+			return err
+		}
+		return s.transactOn(ctx, conn, func(b *pgx.Batch) {
+			b.Queue(s.sql.lockScheduled, int32(outboxrow.Lane(s.destination, "")))
+			b.Queue(s.sql.enqueueDue, s.destination, s.timers.RestoredAt()).Exec(func(tag pgconn.CommandTag) error {
+				events = int(tag.RowsAffected())
+				return nil
+			})
 		})
 	})
 	if pgerr.Is(err, pgerr.LockNotAvailable) {
 		return 0, nil // the next call skips the row, or finds it unlocked
 	}
 	if err != nil {
-		return 0, fmt.Errorf("move due events from outbox_scheduled: %w", err)
+		return 0, fmt.Errorf("move due events from outbox_scheduled: %w", pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants))
 	}
 	return events, nil
 }

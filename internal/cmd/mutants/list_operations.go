@@ -19,6 +19,8 @@ var operationsMutants = []mutant{
 		"replay.WithStoredSource(live)", "replay.WithRange(live, func() (none replay.Range) { return none })", "./webhook", "OlderThanARestore"},
 	{"rewind: a local event that waited in the backup counts as new", "inbox/session.go",
 		"if replay.HasStoredSource(ctx) {", "if !replay.HasStoredSource(ctx) {", "./brokers/kafka", "TestRewindOfAnApp"},
+	{"rewind: a verdict about the previous server is trusted", "internal/postgres/checkpointtable/gate.go",
+		"!v.readAt.Before(since) && ", "!since.IsZero() && ", "./internal/postgres/checkpointtable", "ForANewConnection"},
 	{"rewind: a timer that was due before the restore counts as new", "outbox/store.go",
 		"s.destination, s.timers.RestoredAt())", "s.destination, time.Time{})", "./brokers/kafka", "TestRewindOfAnApp"},
 	{"rewind: a declared restore counts as a restart", "internal/postgres/checkpointtable/rows.go",

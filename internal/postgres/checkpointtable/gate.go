@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/postgres/optional"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// verdictLifetime is shorter than any failover.
+	// verdictLifetime bounds the age of a verdict for a connection that a pooler may move to another server.
 	verdictLifetime = time.Second
 	// reportInterval is how often a wait is logged.
 	reportInterval = time.Minute
@@ -31,8 +32,8 @@ var ErrNotCompared = errors.New("the database has restarted, and older local eve
 
 // Gate keeps scheduled events and delayed retries from running ahead of a replay, and tells which stored
 // work may have run before a restore. Its callers ask it only when something is due, so it costs an idle
-// process nothing. It queries at most once a second, and sees no restore if the role cannot read the
-// checkpoints. It is safe for concurrent use.
+// process nothing. They pass the connection that does the work. It queries once a second and for each new
+// connection, and sees no restore if the role cannot read the checkpoints. It is safe for concurrent use.
 type Gate struct {
 	schema   string
 	readable *optional.Switch
@@ -68,8 +69,8 @@ func NewBriefGate(schema string) *Gate {
 }
 
 // RetriesMayRun reports whether every partition has been compared and has caught up.
-func (g *Gate) RetriesMayRun(ctx context.Context, db pgtx.Querier, log *slog.Logger) (bool, error) {
-	v, err := g.read(ctx, db)
+func (g *Gate) RetriesMayRun(ctx context.Context, conn *pgxpool.Conn, log *slog.Logger) (bool, error) {
+	v, err := g.read(ctx, conn)
 	if err != nil || len(v.holds) == 0 {
 		return err == nil, err
 	}
@@ -82,15 +83,15 @@ func (g *Gate) RetriesMayRun(ctx context.Context, db pgtx.Querier, log *slog.Log
 
 // EventsMayRun is like RetriesMayRun, but also lets the retries go first. A replayed message that was
 // postponed, or stored behind another, has not had its effect yet, although its partition has passed it.
-func (g *Gate) EventsMayRun(ctx context.Context, db pgtx.Querier, log *slog.Logger) (bool, error) {
-	if open, err := g.RetriesMayRun(ctx, db, log); !open {
+func (g *Gate) EventsMayRun(ctx context.Context, conn *pgxpool.Conn, log *slog.Logger) (bool, error) {
+	if open, err := g.RetriesMayRun(ctx, conn, log); !open {
 		return false, err
 	}
 	subscribers := g.recentlyReplayed()
 	if subscribers == nil {
 		return true, nil
 	}
-	pending, err := RetriesArePending(ctx, db, g.schema, subscribers)
+	pending, err := RetriesArePending(ctx, conn, g.schema, subscribers)
 	if err != nil {
 		return false, err
 	}
@@ -114,8 +115,8 @@ where subscriber_id = any ($1::text[]) and (reason = 'behind' or next_attempt_at
 
 // CheckCompared returns [ErrNotCompared] if work that was stored at the given time must wait, because the
 // server has restarted since, and timers wait for that reason. Otherwise RestoredAt is now valid for it.
-func (g *Gate) CheckCompared(ctx context.Context, db pgtx.Querier, stored time.Time) error {
-	v, err := g.read(ctx, db)
+func (g *Gate) CheckCompared(ctx context.Context, conn *pgxpool.Conn, stored time.Time) error {
+	v, err := g.read(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -135,17 +136,19 @@ func (g *Gate) Replayed(subscriber string) replay.Range {
 // RestoredAt returns when the last restore was detected, as of the latest verdict, or the zero time.
 func (g *Gate) RestoredAt() time.Time { return g.cached().restoredAt }
 
-// read returns a verdict that is at most verdictLifetime old.
-func (g *Gate) read(ctx context.Context, db pgtx.Querier) (verdict, error) {
-	if v := g.cached(); time.Since(v.readAt) < verdictLifetime {
+// read returns a verdict that is at most verdictLifetime old, and not older than conn, which may lead to
+// a server that has replaced the previous one.
+func (g *Gate) read(ctx context.Context, conn *pgxpool.Conn) (verdict, error) {
+	since := firstUse(conn)
+	if v := g.cached(); !v.readAt.Before(since) && time.Since(v.readAt) < verdictLifetime {
 		return v, nil
 	}
-	readable, err := g.readable.On(ctx, db, nil)
+	readable, err := g.readable.On(ctx, conn, nil)
 	if err != nil || !readable {
 		return verdict{}, err
 	}
 	v := verdict{readAt: time.Now()}
-	rows, uptime, err := Read(ctx, db, g.schema)
+	rows, uptime, err := Read(ctx, conn, g.schema)
 	g.readable.Observe(err)
 	if err != nil {
 		return verdict{}, fmt.Errorf("read the checkpoints: %w", err)
@@ -158,6 +161,20 @@ func (g *Gate) read(ctx context.Context, db pgtx.Querier) (verdict, error) {
 	return v, nil
 }
 
+// firstUseKey is the key in a connection's CustomData for the result of firstUse.
+const firstUseKey = "ackafter first use"
+
+// firstUse returns when a Gate first saw conn.
+func firstUse(conn *pgxpool.Conn) time.Time {
+	data := conn.Conn().PgConn().CustomData()
+	at, seen := data[firstUseKey].(time.Time)
+	if !seen {
+		at = time.Now()
+		data[firstUseKey] = at
+	}
+	return at
+}
+
 func (g *Gate) cached() verdict {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -167,7 +184,9 @@ func (g *Gate) cached() verdict {
 func (g *Gate) store(v verdict) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.latest = v
+	if !v.readAt.Before(g.latest.readAt) { // a slow query may have asked the previous server
+		g.latest = v
+	}
 	for _, hold := range v.holds {
 		if !hold.Restored {
 			continue

@@ -56,11 +56,11 @@ func TestMovedTellsRecoveryOfACopyFromCrashRecovery(t *testing.T) {
 	db.Pool.Reset()
 	store, moved = open(pair.Primary)
 	require.False(t, moved, "after a crash")
-	err = checkpointtable.NewGate(db.Schema).CheckCompared(ctx, db.Pool, written)
+	err = checkpointtable.NewGate(db.Schema).CheckCompared(ctx, acquire(t, db), written)
 	require.ErrorIs(t, err, checkpointtable.ErrNotCompared, "a disk snapshot looks the same")
 	require.NoError(t, store.SetCompared(ctx, serverOf(store), orders))
 	gate := checkpointtable.NewGate(db.Schema)
-	require.NoError(t, gate.CheckCompared(ctx, db.Pool, written))
+	require.NoError(t, gate.CheckCompared(ctx, acquire(t, db), written))
 	require.Zero(t, gate.RestoredAt())
 
 	require.NoError(t, pair.Standby.Kill(ctx))
@@ -68,4 +68,30 @@ func TestMovedTellsRecoveryOfACopyFromCrashRecovery(t *testing.T) {
 	require.NoError(t, pair.Standby.Promote(ctx))
 	_, moved = open(pair.Standby)
 	require.True(t, moved, "after the recovery of a copy")
+}
+
+// A failover can be faster than the Gate's next query.
+func TestGateReadsAgainForANewConnection(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	db := pgtest.New(t)
+	orders := checkpoint.Partition{Group: "shop", Topic: "orders"}
+	store := checkpointtable.Store{Table: checkpointtable.New(db.Pool, db.Schema), Subscriber: "billing"}
+	_, err := store.Open(ctx, orders, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	gate := checkpointtable.NewGate(db.Schema)
+	require.NoError(t, gate.CheckCompared(ctx, acquire(t, db), time.Now()))
+	require.Zero(t, gate.RestoredAt())
+
+	require.NoError(t, store.SetRestored(ctx, orders))
+	require.NoError(t, gate.CheckCompared(ctx, acquire(t, db), time.Now()))
+	require.NotZero(t, gate.RestoredAt())
+}
+
+// acquire returns a connection that stays out of the pool until the test ends.
+func acquire(t *testing.T, db *pgtest.DB) *pgxpool.Conn {
+	conn, err := db.Pool.Acquire(t.Context())
+	require.NoError(t, err)
+	t.Cleanup(conn.Release)
+	return conn
 }
