@@ -12,9 +12,12 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/testutil/exampletest"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
 // planFixture retries on one connection, in a table whose statistics change only when the test says so.
+// It has its own database, because a new or renamed schema discards every cached plan of its database.
 type planFixture struct {
 	*recoveryFixture
 	oneConnection *inbox.Inbox
@@ -25,7 +28,9 @@ type planFixture struct {
 const planBacklog = 1000
 
 func newPlanFixture(t *testing.T) *planFixture {
-	b := &planFixture{recoveryFixture: newRecoveryFixture(t, 1)}
+	t.Parallel()
+	db := pgtest.On(t, exampletest.Database(t, pgtest.URL(t)))
+	b := &planFixture{recoveryFixture: &recoveryFixture{runnerFixture: runnerOn(fixtureOn(t, db, inbox.Config{}))}}
 	b.MustExec(t, "alter table %s.failed_messages set (autovacuum_enabled = false)")
 	pool := b.Pool.Config()
 	pool.MaxConns = 1
