@@ -10,9 +10,6 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 )
 
-// verifiedServerKey is the key in CustomData for the server of a connection without a pooler.
-const verifiedServerKey = "ackafter server"
-
 var errOtherServer = errors.New("the database was restarted or replaced, and its checkpoints have not been compared yet (consumer.Config.Rewind)")
 
 // sendClaim sends p, which begins a transaction. With consumer.Config.Rewind, it fails unless the
@@ -27,12 +24,12 @@ func (s *session) sendClaim(ctx context.Context, p *pipeline.Pipeline) error {
 		return s.send(ctx, p)
 	}
 	expected := keeper.ServerFor(s.in.Checkpoints(s.subscriber))
-	if expected == "" || s.pg().CustomData()[verifiedServerKey] == expected {
+	if expected == "" || checkpointtable.KnownServer(s.pg()) == expected {
 		return s.send(ctx, p)
 	}
 	var server string
 	var backend uint32
-	p.Add("select "+checkpointtable.ServerSQL+", pg_catalog.pg_backend_pid()", checkpointtable.Name(s.in.cfg.Schema)).OnRow = func(values [][]byte) {
+	p.Add(checkpointtable.IdentifySQL, checkpointtable.Name(s.in.cfg.Schema)).OnRow = func(values [][]byte) {
 		server = string(values[0])
 		backend = binary.BigEndian.Uint32(values[1])
 	}
@@ -42,8 +39,6 @@ func (s *session) sendClaim(ctx context.Context, p *pipeline.Pipeline) error {
 	if server != expected {
 		return errOtherServer
 	}
-	if backend == s.pg().PID() { // a pooler reports a process ID of its own
-		s.pg().CustomData()[verifiedServerKey] = server
-	}
+	checkpointtable.RememberServer(s.pg(), server, backend)
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
@@ -91,4 +92,37 @@ func TestPgBouncerWithPreparedStatements(t *testing.T) {
 	servers.Require(t, err)
 	t.Cleanup(func() { require.NoError(t, bouncer.Close()) })
 	exerciseMode(t, poolOn(t, bouncer.URL(), pgx.QueryExecModeCacheStatement), pgx.QueryExecModeCacheStatement)
+}
+
+// A pooler can give a retry another server than its lease had. A new file for the checkpoints
+// looks like another server, so a trigger on the lease stands in for a failover.
+func TestRetryWaitsAfterAFailoverThatThePoolerHides(t *testing.T) {
+	url := pgtest.URL(t)
+	t.Parallel()
+	bouncer, err := servers.StartPgBouncer(t.Context(), t.TempDir(), url, servers.PgBouncerConfig{
+		Settings: map[string]string{"ignore_startup_parameters": "search_path"},
+	})
+	servers.Require(t, err)
+	t.Cleanup(func() { require.NoError(t, bouncer.Close()) })
+	base := fixtureOn(t, poolOn(t, bouncer.URL(), pgx.QueryExecModeExec), inbox.Config{})
+	b := &recoveryFixture{runnerFixture: runnerOn(base)}
+	b.store(1, 1)
+	b.MustExec(t, `create function %s.fail_over() returns trigger language plpgsql as $$ begin
+	truncate %s.checkpoints;
+	insert into %s.checkpoints (subscriber_id, group_id, topic, topic_id, partition, rewind_state)
+	values ('billing', 'shop', 'orders', '', 0, 'waiting');
+	return null;
+end $$`)
+	b.MustExec(t, "create trigger fail_over after update on %s.failed_messages for each row execute function %s.fail_over()")
+
+	var attempts int
+	_, err = b.RetryDue(b.ctx, "billing",
+		func(context.Context, pgx.Tx, consumer.Failure) error {
+			attempts++
+			return nil
+		},
+		func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Undone })
+	require.Zero(t, attempts)
+	require.ErrorIs(t, err, consumer.ErrOutage)
+	require.Equal(t, 1, b.Int(t, "select count(*) from %s.failed_messages"))
 }

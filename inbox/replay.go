@@ -1,12 +1,17 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/replay"
 )
+
+var errReplayFirst = errors.New("the database was restarted or restored, and retries wait until Kafka has been compared with it; see `ackafter status`")
 
 // withStoredRange tells the handlers of local events and webhooks which of them may have run before a
 // restore. It asks on each attempt, because a process may keep a message in memory throughout a restore.
@@ -21,16 +26,30 @@ func (s *session) withStoredRange(ctx context.Context, ms []*consumer.Message) (
 	return s.withRange(ctx), nil
 }
 
-// withRetriedRange does the same for retries, which have waited for the comparison. A message that was stored
-// before the restore, but has no earlier time of its own, gets the time at which it was stored; see storeSQL.
-func (s *session) withRetriedRange(ctx context.Context, fs []consumer.Failure) context.Context {
+// withRetriedRange does the same for retries. They have waited for the replay, but in an earlier transaction,
+// which may have had another server. A message that was stored before the restore, but has no earlier time
+// of its own, gets the time at which it was stored; see storeSQL.
+func (s *retrySession) withRetriedRange(ctx context.Context, fs []consumer.Failure) (context.Context, error) {
+	limited, cancel := context.WithTimeout(ctx, s.in.cfg.ClaimTimeout)
+	defer cancel()
+	open, err := s.retriesMayRun(limited)
+	if err != nil {
+		return ctx, s.classifyClaimError(ctx, err)
+	}
+	if !open {
+		return ctx, s.classifyClaimError(ctx, errReplayFirst)
+	}
 	for _, f := range fs {
 		stored := time.Now().Add(-f.Age)
 		if m := f.Message; stored.Before(s.in.timers.RestoredAt()) && (m.Time.Unix() <= 0 || m.Time.After(stored)) {
 			m.Time = stored
 		}
 	}
-	return s.withRange(ctx)
+	return s.withRange(ctx), nil
+}
+
+func (s *retrySession) retriesMayRun(ctx context.Context) (bool, error) {
+	return s.in.timers.RetriesMayRun(ctx, s.conn.Pooled, cmp.Or(s.request.Logger, slog.Default()))
 }
 
 func (s *session) withRange(ctx context.Context) context.Context {

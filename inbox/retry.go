@@ -126,7 +126,11 @@ func (s *retrySession) run(ctx context.Context, b *retryBatch, fs []consumer.Fai
 	} else if s.in.canDefer {
 		attempt.Encoder = &s.encoder
 	}
-	done, err := s.conn.Run(s.withRetriedRange(s.handlerContext(ctx), fs), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+	ranged, err := s.withRetriedRange(ctx, fs)
+	if err != nil {
+		return nil, err
+	}
+	done, err := s.conn.Run(s.handlerContext(ranged), attempt, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
 		err := apply(ctx, tx, fs[0])
 		if position != nil && txguard.AttemptOf(tx).Messages[0] != ms[0] {
 			position = nil // Claim has recorded the real ID

@@ -1,9 +1,7 @@
 package inbox
 
 import (
-	"cmp"
 	"context"
-	"log/slog"
 	"slices"
 	"strconv"
 	"time"
@@ -70,7 +68,7 @@ func (s *retrySession) waitsForReplay(ctx context.Context) (bool, error) {
 	if err := s.state.sequence.run(ctx, s.conn.Pooled); err != nil {
 		return false, err
 	}
-	open, err := s.in.timers.RetriesMayRun(ctx, s.conn.Pooled, cmp.Or(s.request.Logger, slog.Default()))
+	open, err := s.retriesMayRun(ctx)
 	return !open, err
 }
 

@@ -99,15 +99,11 @@ func (s *store) begin() *pgx.Batch {
 func (s *store) transact(ctx context.Context, add func(*pgx.Batch)) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error { return s.transactOn(ctx, conn, add) })
-	return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
-}
-
-func (s *store) transactOn(ctx context.Context, conn *pgxpool.Conn, add func(*pgx.Batch)) error {
 	b := s.begin()
 	add(b)
 	b.Queue("commit")
-	return conn.SendBatch(ctx, b).Close()
+	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error { return conn.SendBatch(ctx, b).Close() })
+	return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
 }
 
 // enqueueDue moves one batch of due events from outbox_scheduled to the outbox. It moves none while
@@ -116,16 +112,23 @@ func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, e
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	err = pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {
-		if open, err := s.timers.EventsMayRun(ctx, conn, log); !open {
+		if err := conn.SendBatch(ctx, s.begin()).Close(); err != nil {
 			return err
 		}
-		return s.transactOn(ctx, conn, func(b *pgx.Batch) {
+		open, err := s.timers.EventsMayRun(ctx, conn, log)
+		if err != nil {
+			return err
+		}
+		var b pgx.Batch
+		if open {
 			b.Queue(s.sql.lockScheduled, int32(outboxrow.Lane(s.destination, "")))
 			b.Queue(s.sql.enqueueDue, s.destination, s.timers.RestoredAt()).Exec(func(tag pgconn.CommandTag) error {
 				events = int(tag.RowsAffected())
 				return nil
 			})
-		})
+		}
+		b.Queue("commit")
+		return conn.SendBatch(ctx, &b).Close()
 	})
 	if pgerr.Is(err, pgerr.LockNotAvailable) {
 		return 0, nil // the next call skips the row, or finds it unlocked

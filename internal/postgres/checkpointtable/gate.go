@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// verdictLifetime bounds the age of a verdict for a connection that a pooler may move to another server.
+	// verdictLifetime is how long the checkpoints of one server are not read again.
 	verdictLifetime = time.Second
 	// reportInterval is how often a wait is logged.
 	reportInterval = time.Minute
@@ -32,8 +32,9 @@ var ErrNotCompared = errors.New("the database has restarted, and older local eve
 
 // Gate keeps scheduled events and delayed retries from running ahead of a replay, and tells which stored
 // work may have run before a restore. Its callers ask it only when something is due, so it costs an idle
-// process nothing. They pass the connection that does the work. It queries once a second and for each new
-// connection, and sees no restore if the role cannot read the checkpoints. It is safe for concurrent use.
+// process nothing. They ask within the transaction that does the work, because behind a pooler the next one
+// may have another server. It sees no restore if the role cannot read the checkpoints. It is safe for
+// concurrent use.
 type Gate struct {
 	schema   string
 	readable *optional.Switch
@@ -49,6 +50,7 @@ type Gate struct {
 // verdict is what the checkpoints said at one time. It is never modified.
 type verdict struct {
 	readAt     time.Time
+	server     string
 	holds      []checkpoint.Hold
 	ends       map[string]replay.Ends // by subscriber
 	restoredAt time.Time
@@ -136,18 +138,26 @@ func (g *Gate) Replayed(subscriber string) replay.Range {
 // RestoredAt returns when the last restore was detected, as of the latest verdict, or the zero time.
 func (g *Gate) RestoredAt() time.Time { return g.cached().restoredAt }
 
-// read returns a verdict that is at most verdictLifetime old, and not older than conn, which may lead to
-// a server that has replaced the previous one.
+// read returns a verdict about the server of conn that is at most verdictLifetime old.
 func (g *Gate) read(ctx context.Context, conn *pgxpool.Conn) (verdict, error) {
-	since := firstUse(conn)
-	if v := g.cached(); !v.readAt.Before(since) && time.Since(v.readAt) < verdictLifetime {
-		return v, nil
+	latest := g.cached()
+	recent := time.Since(latest.readAt) < verdictLifetime
+	if recent && latest.server == KnownServer(conn.Conn().PgConn()) {
+		return latest, nil
 	}
 	readable, err := g.readable.On(ctx, conn, nil)
 	if err != nil || !readable {
 		return verdict{}, err
 	}
-	v := verdict{readAt: time.Now()}
+	server, err := readServer(ctx, conn.Conn(), g.schema)
+	if err != nil {
+		g.readable.Observe(err)
+		return verdict{}, fmt.Errorf("identify the server: %w", err)
+	}
+	if recent && latest.server == server {
+		return latest, nil
+	}
+	v := verdict{readAt: time.Now(), server: server}
 	rows, uptime, err := Read(ctx, conn, g.schema)
 	g.readable.Observe(err)
 	if err != nil {
@@ -159,20 +169,6 @@ func (g *Gate) read(ctx context.Context, conn *pgxpool.Conn) (verdict, error) {
 	v.restoredAt = checkpoint.RestoredAt(rows, v.readAt.Add(verdictLifetime))
 	g.store(v)
 	return v, nil
-}
-
-// firstUseKey is the key in a connection's CustomData for the result of firstUse.
-const firstUseKey = "ackafter first use"
-
-// firstUse returns when a Gate first saw conn.
-func firstUse(conn *pgxpool.Conn) time.Time {
-	data := conn.Conn().PgConn().CustomData()
-	at, seen := data[firstUseKey].(time.Time)
-	if !seen {
-		at = time.Now()
-		data[firstUseKey] = at
-	}
-	return at
 }
 
 func (g *Gate) cached() verdict {

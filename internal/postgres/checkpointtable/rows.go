@@ -13,12 +13,6 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
-// ServerSQL identifies the server in the sense of checkpoint.Store, given the name of the table as $1.
-// A promoted standby or a restored cluster has another start time. A database or table that was
-// restored within a running server has another file.
-const ServerSQL = `pg_catalog.concat((extract(epoch from pg_catalog.pg_postmaster_start_time()) * 1000000)::int8, ' ',
-	pg_catalog.pg_relation_filepath(pg_catalog.to_regclass($1::text)))`
-
 // StaleSQL computes checkpoint.Row.Stale for the row c, given the name of the table as $1.
 const StaleSQL = `coalesce(c.server <> (select ` + ServerSQL + `), false)`
 

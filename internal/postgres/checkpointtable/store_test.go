@@ -71,7 +71,7 @@ func TestMovedTellsRecoveryOfACopyFromCrashRecovery(t *testing.T) {
 }
 
 // A failover can be faster than the Gate's next query.
-func TestGateReadsAgainForANewConnection(t *testing.T) {
+func TestGateReadsAgainOnAnotherServer(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	db := pgtest.New(t)
@@ -84,6 +84,7 @@ func TestGateReadsAgainForANewConnection(t *testing.T) {
 	require.Zero(t, gate.RestoredAt())
 
 	require.NoError(t, store.SetRestored(ctx, orders))
+	db.MustExec(t, "vacuum full %s.checkpoints") // a new file counts as another server
 	require.NoError(t, gate.CheckCompared(ctx, acquire(t, db), time.Now()))
 	require.NotZero(t, gate.RestoredAt())
 }
