@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -276,7 +278,9 @@ func TestConnectionsHaveANameAndLimitIdleTransactions(t *testing.T) {
 	require.NoError(t, app.Pool().QueryRow(t.Context(), show).Scan(&limit))
 	require.Equal(t, "5min", limit)
 	require.NoError(t, app.Pool().QueryRow(t.Context(), "show application_name").Scan(&name))
-	require.Regexp(t, `^ackafter \w`, name)
+	program, err := os.Executable()
+	require.NoError(t, err)
+	require.Equal(t, "ackafter "+filepath.Base(program), name)
 }
 
 func TestOwnTransactionsUseTheSchemaOfTheApp(t *testing.T) {
