@@ -78,6 +78,9 @@ type Update struct {
 	Partition        Partition
 	Replaces, Series int64
 	Previous, Offset int64
+	// SawConfirmation reports that the worker knows of a confirmed rewind. Otherwise a record in that
+	// state has changed, and the update would erase an operator's decision.
+	SawConfirmation bool
 }
 
 // State is the progress of a rewind. The values are stored.

@@ -57,6 +57,7 @@ func (t *Tracker) prepare(offset int64) (m mark, u Update, needed bool) {
 	t.last = offset
 	m = mark{offset: offset, series: t.series, owner: ownerOf(t.keeper.guard.Subscriber, t.partition)}
 	u = Update{Partition: t.partition, Replaces: t.stored.Series, Series: t.series.id, Offset: offset}
+	u.SawConfirmation = t.stored.State == Confirmed
 	if !t.seriesIsStored() {
 		return m, u, true
 	}

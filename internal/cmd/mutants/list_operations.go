@@ -39,6 +39,8 @@ var operationsMutants = []mutant{
 		"record.Offset < a.Committed {", "record.Offset < 0 {", "./brokers/kafka", "TestRewind$/GapIsReadOnRequest"},
 	{"rewind: a start that fails uses up the evidence of a restore", "internal/checkpoint/start.go",
 		"record.Moved || record.State == Started", "record.Moved", "./brokers/kafka", "TestRewind$/MirrorWithMetadata"},
+	{"rewind: a checkpoint erases a confirmation", "internal/checkpoint/tracker.go",
+		"u.SawConfirmation = t.stored.State == Confirmed", "u.SawConfirmation = true", "./brokers/kafka", "TestRewind$/GapIsConfirmedAtOnce"},
 	{"rewind: a mirrored topic hides the restore", "internal/postgres/checkpointtable/store.go",
 		"desc nulls last limit 1", "desc nulls first limit 1", "./brokers/kafka", "TestRewind$/MirrorWithoutOffsets"},
 	{"rewind: point-in-time recovery counts as a restart", "internal/postgres/checkpointtable/store.go",

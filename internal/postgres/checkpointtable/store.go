@@ -166,24 +166,27 @@ select 'worker', 'gap', $2::text, '', $9::text from changed`
 func (s Store) Advance(ctx context.Context, server string, updates []checkpoint.Update) error {
 	var partitions []checkpoint.Partition
 	var replaces, series, previous, offsets []int64
+	var sawConfirmations []bool
 	for _, u := range updates {
 		partitions = append(partitions, u.Partition)
 		replaces = append(replaces, u.Replaces)
 		series = append(series, u.Series)
 		previous = append(previous, u.Previous)
 		offsets = append(offsets, u.Offset)
+		sawConfirmations = append(sawConfirmations, u.SawConfirmation)
 	}
 	sql := `update ` + Name(s.schema) + ` c
 set next_offset = case when c.series = given.series then greatest(c.next_offset, given.next_offset) else given.next_offset end,
 	series = given.series, saved_at = pg_catalog.now(),
 	rewind_state = case when c.rewind_state = 'started' and given.next_offset < c.rewind_from then 'started' else '' end
-from unnest(` + partitionArraysSQL + `, $8::int8[], $9::int8[], $10::int8[], $11::int8[])
-	given (group_id, topic, topic_id, partition, replaces, series, previous, next_offset)
+from unnest(` + partitionArraysSQL + `, $8::int8[], $9::int8[], $10::int8[], $11::int8[], $12::bool[])
+	given (group_id, topic, topic_id, partition, replaces, series, previous, next_offset, saw_confirmation)
 where ` + samePartitionSQL + `
 	and c.series in (given.replaces, given.series) and c.next_offset >= given.previous
+	and (c.rewind_state <> 'confirmed' or given.saw_confirmation)
 	and ` + ServerSQL + ` = $7::text
 returning true`
-	return s.query(ctx, sql, s.arguments(partitions, server, replaces, series, previous, offsets), expectRows(len(updates)))
+	return s.query(ctx, sql, s.arguments(partitions, server, replaces, series, previous, offsets, sawConfirmations), expectRows(len(updates)))
 }
 
 // SetRewind implements checkpoint.Store. It skips the other records that are locked, because several
