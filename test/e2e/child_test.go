@@ -147,7 +147,7 @@ func (c *childWorker) run() error {
 		return err
 	}
 	defer pool.Close()
-	in, err := inbox.NewWithConfig(pool, inbox.Config{Schema: c.spec.Schema})
+	in, err := inbox.NewWithConfig(pool, inbox.Config{Schema: c.spec.Schema, CommitTimeout: limit})
 	if err != nil {
 		return err
 	}
@@ -164,6 +164,7 @@ func (c *childWorker) run() error {
 		Handler:    consumer.HandlerFunc[pgx.Tx](c.handle),
 		Workers:    c.spec.Workers,
 		MaxBatch:   c.spec.MaxBatch,
+		AckTimeout: limit, // which includes the time for which the test holds an acknowledgement
 		Logger:     slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}
 	if c.spec.FailFirst {

@@ -22,8 +22,11 @@ const (
 )
 
 // watch calls at, which may block, whenever a message reaches a point. cfg must use the RabbitMQ
-// source and the PostgreSQL inbox.
+// source and the PostgreSQL inbox. No timeout of the runner ends before the test gives up, because
+// that would add a second fault to the one for which at blocks.
 func watch(cfg *consumer.Config[pgx.Tx], at func(point, *consumer.Message)) {
+	cfg.HandlerTimeout = limit
+	cfg.AckTimeout = limit
 	cfg.Source = watchedSource{cfg.Source.(*rabbitmq.Source), at}
 	cfg.Inbox = watchedInbox{cfg.Inbox.(*inbox.Inbox), at}
 	handler := cfg.Handler
