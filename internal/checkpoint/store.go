@@ -68,6 +68,10 @@ type Record struct {
 	Moved bool
 }
 
+// confirmsGap reports whether an operator has asked to read a gap. A confirmed rewind that had waited
+// has a note, and yields to a later reset of the group's offset.
+func (r Record) confirmsGap() bool { return r.State == Confirmed && r.Note == "" }
+
 // OpenEnd is Record.RewindFrom while a gap that followed a restore awaits an operator's decision. The
 // skipped messages may cancel any timer, and a producer may send them again at any offset. It is stored.
 const OpenEnd int64 = math.MaxInt64

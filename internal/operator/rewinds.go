@@ -70,8 +70,10 @@ var (
 	SkipRewind = RewindDecision{migrations.Checkpoints, "skip", `rewind_state = 'waiting'`, `rewind_state = '', next_offset = rewind_from`,
 		`concat('offsets ', next_offset, ' to ', rewind_from - 1, ' of ', topic, '/', partition, ' in group "', group_id, '" are not read again')`}
 	// ConfirmGap moves the checkpoint back to the gap. A running worker notices that as it does a restore.
+	// The empty note distinguishes it from ConfirmRewind.
 	ConfirmGap = RewindDecision{replaysFeature, "confirm", `gap_start is not null and rewind_state <> 'waiting'`,
-		`rewind_state = 'confirmed', next_offset = least(next_offset, gap_start), gap_start = null, gap_end = null, ` + closeEndSQL, gapNoteSQL}
+		`rewind_state = 'confirmed', rewind_note = '', next_offset = least(next_offset, gap_start), gap_start = null, gap_end = null, ` + closeEndSQL,
+		gapNoteSQL}
 	// SkipGap accepts a gap.
 	SkipGap = RewindDecision{replaysFeature, "skip", `gap_start is not null`,
 		`rewind_state = case rewind_from when ` + openEnd + ` then '' else rewind_state end, gap_start = null, gap_end = null, ` + closeEndSQL, gapNoteSQL}

@@ -41,6 +41,8 @@ var operationsMutants = []mutant{
 		"record.Moved || record.State == Started", "record.Moved", "./brokers/kafka", "TestRewind$/MirrorWithMetadata"},
 	{"rewind: a checkpoint erases a confirmation", "internal/checkpoint/tracker.go",
 		"u.SawConfirmation = t.stored.State == Confirmed", "u.SawConfirmation = true", "./brokers/kafka", "TestRewind$/GapIsConfirmedAtOnce"},
+	{"rewind: a confirmation overrides a later reset", "internal/checkpoint/store.go",
+		`r.State == Confirmed && r.Note == ""`, "r.State == Confirmed", "./brokers/kafka", "TestRewind$/ResetAfterConfirmation"},
 	{"rewind: a mirrored topic hides the restore", "internal/postgres/checkpointtable/store.go",
 		"desc nulls last limit 1", "desc nulls first limit 1", "./brokers/kafka", "TestRewind$/MirrorWithoutOffsets"},
 	{"rewind: point-in-time recovery counts as a restart", "internal/postgres/checkpointtable/store.go",
