@@ -197,6 +197,27 @@ func TestRecoveryLeasesRowsOfACrashedBatch(t *testing.T) {
 	b.requireInOrder(40)
 }
 
+// The lock under which a retry stored its failure stays in the row, and is no sign of a crash.
+func TestRecoveryBatchesRowsThatFailedUnderALease(t *testing.T) {
+	b := newRecoveryFixture(t, 100)
+	b.cfg.KeepOrder = false
+	b.store(40, 40)
+	b.MustExec(t, "update %s.failed_messages set next_attempt_at = now() - interval '1s' where message_id = '20'")
+	failed, err := b.newInbox(pgx.QueryExecModeCacheStatement).RetryDue(b.ctx, "billing",
+		func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
+		func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Stored })
+	require.ErrorIs(t, err, errHandler)
+	require.Equal(t, "20", failed.Message.ID)
+	b.check = func(m *consumer.Message) error {
+		if m.ID == "20" {
+			assert.Zero(t, b.Int(t, "select unfinished from %s.failed_messages where message_id = '20'"), "leases")
+		}
+		return nil
+	}
+	b.start()
+	b.requireInOrder(40)
+}
+
 // A key that drains slowly holds its new messages only briefly, and does not stop other keys.
 func TestRecoveryHoldsNewMessagesBriefly(t *testing.T) {
 	b := newRecoveryFixture(t, 1)

@@ -106,8 +106,9 @@ const (
 			or coalesce(octet_length(body), 0) > 1048576 or (reason = 'behind' and not $6::text::bool) as needs_lease`
 
 	unpaused = `topic <> all ($3::text[])`
-	// touched may mean a crash. An update after SELECT FOR UPDATE leaves its own transaction in xmax.
-	touched = `not ({xmax} = 0 or {xmax} = {xmin} or {xmax}::text = any ($5::text[]))`
+	// touched may mean a crash: a transaction that is newer than the row has locked it. An older value in
+	// xmax is the lock under which the row was updated. The age of a frozen row may be negative.
+	touched = `not ({xmax} = 0 or age({xmin}) between 0 and age({xmax}) or {xmax}::text = any ($5::text[]))`
 	// inBatch is true if the transaction in xmax is still running. It only saves a futile lease.
 	inBatch = `(` + touched + ` and ({xmax} = any (array(select pg_snapshot_xip(pg_current_snapshot())::xid))
 			or age({xmax}) between 0 and (select age(pg_snapshot_xmax(pg_current_snapshot())::xid))))`

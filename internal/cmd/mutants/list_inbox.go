@@ -59,6 +59,8 @@ var inboxMutants = []mutant{
 		"s.options.KeepOrder || len(c.keys.unlocked) == 0", "true", "./inbox", "RetryNeverOverlaps"},
 	{"inbox: rows of a crashed batch get no lease", "inbox/sql_retry.go",
 		"not ({xmax} = 0 or", "not (true or", "./inbox", "LeasesRowsOfACrashedBatch"},
+	{"inbox: a stored failure passes for a crash", "inbox/sql_retry.go",
+		"age({xmin}) between 0 and age({xmax})", "{xmax} = {xmin}", "./inbox", "BatchesRowsThatFailedUnderALease"},
 	{"inbox: batch overtakes a mismatch", "inbox/session_keys.go",
 		"verdict == consumer.Duplicate", "verdict != 0", "./inbox", "MismatchBlocksItsBatch"},
 	{"inbox: retry leaves its row", "inbox/retry.go",
