@@ -7,9 +7,11 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/brokers/kafka"
@@ -199,6 +201,11 @@ func (c *churn) sample(ctx context.Context) {
 
 // finish lets a last member handle what is left.
 func (c *churn) finish(published int) {
+	// If a member is killed while it waits to join, kfake, unlike Kafka, may never expire its
+	// session, and the member keeps its partitions.
+	synctest.Wait() // for requests that are still on their way
+	require.NoError(c.t, c.topic.Evict(c.t.Context()))
+
 	source, err := kafka.New(c.config(&kafkatest.Cutter{Via: c.topic.Dial}))
 	if err != nil {
 		c.t.Fatal(err)
@@ -206,17 +213,11 @@ func (c *churn) finish(published int) {
 	ctx, stop := context.WithCancel(c.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- source.Run(ctx, c.serveQuickly) }()
-	defer func() {
-		if c.t.Failed() {
-			c.t.Logf("health: %v, partitions: %+v", source.Health(), source.Partitions())
-		}
-	}()
-	// The sessions of killed members expire one after another.
-	assert.True(c.t, poll.Within(10*time.Minute, func() bool { return c.left(source) == 0 }), "the last member settles everything")
+	settled := poll.Within(10*time.Minute, func() bool { return c.left(source) == 0 })
+	state := fmt.Sprintf("health: %v, partitions: %+v", source.Health(), source.Partitions())
 	stop()
-	if err := <-done; err != nil {
-		c.t.Errorf("Run: %v", err)
-	}
+	require.NoError(c.t, <-done)
+	require.True(c.t, settled, "the last member settles everything; %s", state)
 	for i := range published {
 		if c.handled[fmt.Sprint(i)] == 0 {
 			c.t.Errorf("message %d is lost, of %d; %d were handled", i, published, len(c.handled))
