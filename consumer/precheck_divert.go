@@ -3,6 +3,7 @@ package consumer
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/ackafter/ackafter/internal/recovery"
 )
@@ -117,6 +118,6 @@ func (w *worker[Tx]) divert(ctx context.Context, b *batch, ds diversions) {
 	}
 	w.stream.requeue(ctx, others)
 	for _, t := range held {
-		w.stream.queue.RequeueAfter(t, w.stream.keys.hold(t))
+		w.stream.queue.RequeueAfter(t, w.stream.keys.hold(t, time.Since(b.began)))
 	}
 }

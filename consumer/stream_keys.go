@@ -12,15 +12,17 @@ import (
 // With KeepOrder, the messages of a key whose first stored message is not due are stored behind it.
 // While the stored ones drain, new ones are held in memory instead, which costs less and lets the
 // backlog end. But held messages fill the buffer and stop other keys. So they are held for at most
-// holdPhase in each holdCycle, and are otherwise stored in bulk, once per storeInterval.
+// holdPhase in each holdCycle, and are otherwise stored in bulk; see untilStoreTurn.
 //
 // Without KeepOrder, a message is held only while a delayed retry of its key runs.
 type waitingKeys struct {
 	keepOrder bool
 	size      atomic.Int32 // len(keys), so that a healthy stream takes no lock
 
-	mu   sync.Mutex
-	keys map[string]*waitingKey
+	mu        sync.Mutex
+	keys      map[string]*waitingKey
+	storeTurn time.Time // when held messages are stored next
+	stored    int       // messages since storeTurn was set
 }
 
 type waitingKey struct {
@@ -29,10 +31,13 @@ type waitingKey struct {
 }
 
 const (
-	holdPhase     = time.Second
-	holdCycle     = 5 * time.Second
-	minHoldDelay  = 25 * time.Millisecond
-	storeInterval = 50 * time.Millisecond
+	holdPhase    = time.Second
+	holdCycle    = 5 * time.Second
+	minHoldDelay = 25 * time.Millisecond
+
+	minStoreInterval  = 50 * time.Millisecond
+	maxStoreInterval  = 500 * time.Millisecond
+	claimsPerInterval = 25 // a turn takes as long as about three claims
 
 	maxWaitingKeys = 1 << 14 // forgetting one costs a rollback
 )
@@ -84,8 +89,8 @@ func (k *waitingKeys) likelyBehind(key []byte) bool {
 }
 
 // hold records that t waits for the retries of its key, and returns the delay until its next claim.
-// The delay grows, so that a message is claimed only a few times.
-func (k *waitingKeys) hold(t *task) time.Duration {
+// The delay grows, so that a message is claimed only a few times. claimTime is how long its last claim took.
+func (k *waitingKeys) hold(t *task, claimTime time.Duration) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := time.Now()
@@ -106,7 +111,23 @@ func (k *waitingKeys) hold(t *task) time.Duration {
 		return min(max(phase/2, minHoldDelay), holdPhase-phase)
 	}
 	w.stores = true
-	return storeInterval - now.Sub(now.Truncate(storeInterval)) // ends at the same time for all keys, so that they share a batch
+	return k.untilStoreTurn(now, claimTime)
+}
+
+// untilStoreTurn returns a delay that ends at the same time for all keys, so that they share a batch.
+// Storing competes with the retries for connections, so the delay is longer if the database is slow, unless
+// the last turn has filled a batch. The caller holds k.mu.
+func (k *waitingKeys) untilStoreTurn(now time.Time, claimTime time.Duration) time.Duration {
+	if now.Before(k.storeTurn) {
+		return k.storeTurn.Sub(now)
+	}
+	interval := minStoreInterval
+	if k.stored < defaultMaxBatch {
+		interval = min(max(claimsPerInterval*claimTime, minStoreInterval), maxStoreInterval)
+	}
+	k.storeTurn = now.Add(interval)
+	k.stored = 0
+	return interval
 }
 
 // hasStoreTurn reports whether the messages of a draining key are now stored instead of held.
@@ -124,6 +145,7 @@ func (k *waitingKeys) onStored(fs batchFailures) {
 	for _, f := range fs {
 		if f.failure.Reason == ReasonBehind {
 			k.entry(f.failure.Message.Key).stores = false
+			k.stored++
 		}
 	}
 }
