@@ -29,6 +29,8 @@ var retriesMutants = []mutant{
 		"generate_series(1, 1000) copies", "generate_series(1, 1) copies", "./inbox", "SuddenBacklog"},
 	{"retries: new messages lock a draining key", "inbox/sql_order.go",
 		"not ($3::text::bool and draining)", "not ($3::text::bool and false)", "./inbox", "DuringAClaim"},
+	{"retries: storing takes the connections of a slow database", "consumer/stream_keys.go",
+		"if k.stored < defaultMaxBatch {", "if false {", "./consumer", "StoreInterval"},
 	{"retries: an idle poll has no floor", "inbox/retry_take.go",
 		"if s.request.OnCount != nil {", "if false {", "./inbox", "IdlePoll"},
 	{"retries: a row is found through any index", "inbox/sql.go",
