@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"os"
+	"runtime/pprof"
 	"sync"
 	"testing"
 	"time"
@@ -99,6 +100,7 @@ func Receive(t *testing.T, source consumer.Source) (next func() Delivery, stop f
 		select {
 		case d = <-deliveries:
 		case <-time.After(time.Minute):
+			_ = pprof.Lookup("goroutine").WriteTo(t.Output(), 1) // shows where the client waits
 			t.Fatal("no message was delivered")
 		}
 		return d
