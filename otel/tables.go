@@ -96,10 +96,10 @@ func (w *watcher) register(readable metric.Float64Observable, read func(context.
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if time.Since(w.readAt) >= w.cfg.Interval {
-			w.readAt = time.Now()
 			ctx, cancel := context.WithTimeout(ctx, w.cfg.Timeout)
 			defer cancel()
 			samples, err := read(ctx)
+			w.readAt = time.Now() // after the queries, or a slow database would get them without a pause
 			w.samples = append(samples, sample{instrument: readable, value: 1})
 			if err != nil {
 				global.Handle(fmt.Errorf("ackafter: read the tables of schema %q: %w", w.cfg.Schema, err))
