@@ -39,9 +39,14 @@ func server(t *testing.T) (address string, official bool) {
 			return address, true
 		}
 	}
+	return startPstest(t), false
+}
+
+// startPstest returns the address of a server that only this test uses.
+func startPstest(t *testing.T) string {
 	fake := pstest.NewServerWithAddress("127.0.0.1:0")
 	t.Cleanup(func() { _ = fake.Close() })
-	return fake.Addr, false
+	return fake.Addr
 }
 
 // newClient supplies its own connection, so the client looks up no credentials or metadata.

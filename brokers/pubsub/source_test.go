@@ -49,7 +49,9 @@ func TestCheck(t *testing.T) {
 
 func TestLostConnectionIsReportedAndRestored(t *testing.T) {
 	t.Parallel()
-	address, _ := server(t)
+	// Google's emulator keeps the stream of a lost connection. It can give a message to that
+	// stream any number of times, and each time the message is delayed by the ack deadline.
+	address := startPstest(t)
 	client, proxy := newClient(t, address), faultproxy.Start(t, address)
 	id := newTopic(t, client, &pubsubpb.Subscription{})
 	source := newSource(t, newClient(t, proxy.Addr()), id)
