@@ -212,10 +212,11 @@ func (p *Proxy) connect(client net.Conn) {
 	both.Wait()
 }
 
+// add registers l, unless Refuse was called during its dial: a Cut that followed has missed it.
 func (p *Proxy) add(l *connection) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed {
+	if p.closed || p.refusing {
 		return false
 	}
 	p.conns[l] = struct{}{}

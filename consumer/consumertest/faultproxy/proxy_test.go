@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -141,6 +142,24 @@ func TestRefuseKeepsExistingConnections(t *testing.T) {
 	again := dial(t, p)
 	again.send("three\n")
 	again.want("three\n")
+}
+
+func TestNoConnectionSurvivesRefuseAndCut(t *testing.T) {
+	t.Parallel()
+	p := Start(t, echo(t))
+	// The fault begins at different points of the proxy's own dial.
+	for yields := range 200 {
+		c := dial(t, p)
+		c.send("one")
+		for range yields {
+			runtime.Gosched()
+		}
+		p.Refuse()
+		p.Cut()
+		_, _ = io.WriteString(c, "\n")
+		c.wantCut()
+		p.Accept()
+	}
 }
 
 func TestUnreachableTargetResetsTheClient(t *testing.T) {
