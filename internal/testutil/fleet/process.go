@@ -52,5 +52,6 @@ func (f *Fleet) Start(spec Spec) *Process {
 	spec.Schema = f.Schema
 	encoded, err := json.Marshal(spec)
 	require.NoError(f.t, err)
-	return subprocess.Start(f.t, subprocess.Self(f.t, specVariable+"="+string(encoded)))
+	cmd := subprocess.Self(f.t, specVariable+"="+string(encoded))
+	return subprocess.Start(f.t, subprocess.InOwnSession(cmd))
 }
