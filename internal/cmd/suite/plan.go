@@ -28,8 +28,8 @@ const (
 // heavy packages can occupy a small machine alone, because they generate load, compile programs or
 // restart brokers or run a browser. They start in this order.
 var heavy = []string{
-	"test/e2e", "brokers/kafka", "otel", "test/docs", "test/compat", "test/soak", "test/recovery", "test/debezium",
-	"test/interop/browser", "bench",
+	"test/e2e", "brokers/kafka", "examples/chaos", "otel", "test/docs", "test/compat", "test/soak", "test/recovery",
+	"test/debezium", "test/interop/browser", "bench",
 }
 
 // slow packages start before the other light ones, so that the run does not end with one of them alone.
