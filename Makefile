@@ -45,12 +45,12 @@ demo: $(services) $(bounded) ## Kill workers at the worst moment, and see each m
 
 .PHONY: test
 test: $(services) $(bounded) $(suite) ## Test the library on real servers, and name what is left to test-all
-	ACKAFTER_FSYNC=off $(bounded) $(services) -install postgresql run -- $(suite) -packages '$(value PACKAGES)' -- -count=1 $(TEST_FLAGS)
+	ACKAFTER_FSYNC=off $(bounded) $(services) -install postgresql run -- $(suite) -packages '$(value PACKAGES)' -- -count=1 $(value TEST_FLAGS)
 
 .PHONY: test-all
 test-all: $(services) $(bounded) $(suite) ## Test every module with the race detector, including the system and documentation tests
 	ACKAFTER_FSYNC=off $(bounded) $(services) -install $(test_packages) run -- \
-		$(suite) -all $(if $(RESUME),-resume) -packages '$(value PACKAGES)' -- -race -count=1 $(TEST_FLAGS)
+		$(suite) -all $(if $(RESUME),-resume) -packages '$(value PACKAGES)' -- -race -count=1 $(value TEST_FLAGS)
 
 .PHONY: test-full
 test-full: export ACKAFTER_FULL = 1
@@ -58,7 +58,7 @@ test-full: test-all ## Also run the slow tests, and every variant at full size
 
 .PHONY: test-short
 test-short: $(suite) ## Run the tests that need no servers
-	$(suite) -all -packages '$(value PACKAGES)' -- -short $(TEST_FLAGS)
+	$(suite) -all -packages '$(value PACKAGES)' -- -short $(value TEST_FLAGS)
 
 .PHONY: test-recovery
 test-recovery: $(services) ## Inject faults under steady load, and check that each configuration catches up in time

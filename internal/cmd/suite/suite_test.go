@@ -48,6 +48,27 @@ func TestSummaryPrintsOnlyFailures(t *testing.T) {
 	}
 }
 
+func TestSummaryNamesTheFailedTests(t *testing.T) {
+	t.Parallel()
+	const events = `{"Action":"fail","Test":"TestA/pooled"}
+{"Action":"fail","Test":"TestA"}
+{"Action":"fail","Test":"TestB"}`
+	var out strings.Builder
+	sum := summary{out: &out}
+	sum.add(result{dir: "p", events: []byte(events), err: errors.New("exit status 1")})
+	require.False(t, sum.close())
+	require.Contains(t, out.String(), "FAIL: p TestA TestB\n")
+}
+
+func TestRunWithoutATestFails(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	sum := summary{out: &out}
+	sum.add(result{dir: "p", events: []byte(`{"Action":"pass"}`)})
+	require.False(t, sum.close())
+	require.Contains(t, out.String(), "no test has run")
+}
+
 func TestSummaryPrintsARaceThatIsAttributedToAPassingTest(t *testing.T) {
 	t.Parallel()
 	const events = `{"Action":"output","Test":"TestA","Output":"WARNING: DATA RACE"}

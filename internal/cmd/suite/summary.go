@@ -39,7 +39,7 @@ func (s *summary) add(r result) {
 	defer s.mu.Unlock()
 	events := decode(r.events)
 	ok := r.err == nil
-	failed := 0
+	var failed []string
 	quiet := map[string]bool{}
 	lastLog := map[string]string{}
 	for _, e := range events {
@@ -63,14 +63,13 @@ func (s *summary) add(r result) {
 			quiet[e.Test] = !s.noSkips
 			ok = ok && !s.noSkips
 		case e.Action == "fail":
-			failed++
+			failed = append(failed, e.Test)
 		}
 	}
 	s.finished++
 	s.totals.Ran = append(s.totals.Ran, r.dir)
 	if !ok {
-		s.totals.Failed += max(failed, 1) // a build error, a timeout or a leak fails no single test
-		s.totals.FailedPackages = append(s.totals.FailedPackages, r.dir)
+		s.totals.fail(r.dir, failed)
 	}
 	s.print(r, events, quiet, ok)
 }
@@ -118,11 +117,14 @@ func (s *summary) close() bool {
 	if t.LeftToFull > 0 {
 		fmt.Fprintf(s.out, "Left to make test-full: %d slow tests\n", t.LeftToFull)
 	}
-	if len(t.FailedPackages) > 0 {
-		fmt.Fprintln(s.out, "FAIL:", strings.Join(t.FailedPackages, " "))
+	for _, failure := range t.Failures {
+		fmt.Fprintln(s.out, "FAIL:", failure)
+	}
+	if t.empty() {
+		fmt.Fprintln(s.out, "FAIL: no test has run: check the -run pattern in TEST_FLAGS")
 	}
 	fmt.Fprintf(s.out, "%d passed, %d failed, %d skipped\n", t.Passed, t.Failed, skipped)
-	return t.Failed == 0
+	return t.Failed == 0 && !t.empty()
 }
 
 func (s *summary) printLeftToAll() {

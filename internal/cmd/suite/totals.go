@@ -18,9 +18,20 @@ type totals struct {
 	Passed, Failed int
 	LeftToFull     int
 	Ran            []string            // directories
-	FailedPackages []string            // directories
+	Failures       []string            // each a directory, and the names of its failed top-level tests
 	Skips          map[string][]string // by reason, the directory of each skipped test
 	LeftToAll      map[string][]string // by directory, the names of top-level tests
+}
+
+func (t *totals) fail(dir string, tests []string) {
+	t.Failed += max(len(tests), 1) // a build error, a timeout or a leak fails no single test
+	failure := dir
+	for _, test := range tests {
+		if !strings.Contains(test, "/") {
+			failure += " " + test
+		}
+	}
+	t.Failures = append(t.Failures, failure)
 }
 
 func (t *totals) skip(dir, reason string) {
@@ -38,6 +49,11 @@ func (t *totals) leaveToAll(dir, test string) {
 	if !slices.Contains(t.LeftToAll[dir], parent) {
 		t.LeftToAll[dir] = append(t.LeftToAll[dir], parent)
 	}
+}
+
+// empty reports whether the run has found no test at all.
+func (t *totals) empty() bool {
+	return t.Passed+t.Failed+t.LeftToFull+len(t.Skips)+len(t.LeftToAll) == 0
 }
 
 func (t *totals) save(file string) error {
