@@ -62,7 +62,7 @@ func (c Config) setupTimeout() time.Duration { return max(c.Timeout, 30*time.Sec
 var errNoDatabase = errors.New(`no database: set Case.DatabaseURL or the environment variable DATABASE_URL.
 Use any PostgreSQL 13 or later in which the role may create schemas, for example:
 
-    docker run -d --rm -p 5432:5432 -e POSTGRES_PASSWORD=test postgres:17
+    docker run -d --rm -p 127.0.0.1:5432:5432 -e POSTGRES_PASSWORD=test postgres:17
     export DATABASE_URL='postgres://postgres:test@localhost:5432/postgres'`)
 
 // DB is the database state of one test. It is safe for concurrent use.
