@@ -28,7 +28,8 @@ func (s *Trap) Sprung() <-chan struct{} { return s.sprung }
 // needle is not forwarded, so the receiver never sees all of it. Bytes forwarded before the call are not
 // matched, and neither is encrypted traffic.
 //
-// For example, PostgreSQL's response to a commit contains "COMMIT\x00".
+// For example, PostgreSQL's response to a commit contains "COMMIT\x00". An app's heartbeats and cleaner
+// commit too, so check that the fault has met the intended transaction.
 func (p *Proxy) CutBefore(d Direction, needle string) *Trap {
 	return p.addTrap(&Trap{direction: d, needle: []byte(needle)})
 }
