@@ -10,10 +10,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // Timeout is long enough for a busy machine. Only a failing test waits for it.
 const Timeout = time.Minute
+
+// limit is longer in a full run, whose tests wait for up to fifty times the work.
+func limit() time.Duration { return testmain.Size(Timeout, 5*Timeout) }
 
 // The delay between checks grows, so that a short wait is quick and a long wait is cheap.
 const (
@@ -21,12 +26,12 @@ const (
 	maxDelay = 50 * time.Millisecond
 )
 
-// Until waits until done returns true, and fails the test after [Timeout].
-// what describes the state, for that failure.
+// Until waits until done returns true, and fails the test after [Timeout], or five times that in
+// a full run. what describes the state, for that failure.
 func Until(t testing.TB, what string, done func() bool) {
 	t.Helper()
-	if !Within(Timeout, done) {
-		t.Fatalf("timed out after %v waiting for: %s", Timeout, what)
+	if !Within(limit(), done) {
+		t.Fatalf("timed out after %v waiting for: %s", limit(), what)
 	}
 }
 
@@ -34,11 +39,11 @@ func Until(t testing.TB, what string, done func() bool) {
 func Equal[T any](t testing.TB, what string, want T, get func() T) {
 	t.Helper()
 	var got T
-	Within(Timeout, func() bool {
+	Within(limit(), func() bool {
 		got = get()
 		return assert.ObjectsAreEqual(want, got)
 	})
-	require.Equal(t, want, got, "timed out after %v waiting for: %s", Timeout, what)
+	require.Equal(t, want, got, "timed out after %v waiting for: %s", limit(), what)
 }
 
 // Within reports whether done returns true within timeout. The last check starts after the
