@@ -73,15 +73,19 @@ func TestOneHundredThousand(t *testing.T) {
 		t.Logf("%-38s %v", c.name, took.Round(100*time.Microsecond))
 	}
 	b.logFullScans()
-	// Check the generic plan that a prepared statement may get, with every message due.
+	// Check the lease with every message due, also in the generic plan that a prepared statement may get.
+	// The tests of package inbox cover the search that precedes it.
 	b.MustExec(t, "analyze %s.failed_messages")
 	b.seen.queries = nil
 	_, err := b.work("s1", succeed)
 	require.NoError(t, err)
 	sent := b.sent() // a maintenance query may come first
-	take := sent[slices.IndexFunc(sent, func(q pgx.TraceQueryStartData) bool { return strings.Contains(q.SQL, "unfinished + 1") })]
-	require.Contains(t, b.explain(take), "failed_messages_due")
-	require.Contains(t, b.explainGeneric(take.SQL, "s1', '15 s', '{}', '{}"), "failed_messages_due")
+	lease := sent[slices.IndexFunc(sent, func(q pgx.TraceQueryStartData) bool { return strings.Contains(q.SQL, "unfinished + 1") })]
+	for _, plan := range []string{b.explain(lease), b.explainGeneric(lease.SQL, "s1', 'm000041', '{}', '15 s")} {
+		require.Contains(t, plan, "failed_messages_pkey")
+		require.NotContains(t, plan, "failed_messages_due", "it has every message")
+		require.NotContains(t, plan, "Seq Scan")
+	}
 }
 
 // logFullScans logs the duration of the calls that read every message.
