@@ -259,14 +259,18 @@ func TestOutagesThatComeAndGo(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *fixture) {
 		f.cfg.Workers = 4
 		f.cfg.Probe = consumer.Backoff{Min: time.Millisecond, Max: 8 * time.Millisecond}
+		const tolerated = 5 // a message that loses more connections in a row is taken for their cause
 		contacts := 0
-		f.inbox.failWith(func(stage, *message) error {
+		losses := map[string]int{}
+		f.inbox.failWith(func(_ stage, m *message) error {
 			f.inbox.mu.Lock()
 			defer f.inbox.mu.Unlock()
-			if contacts++; contacts%7 == 0 {
-				return errUnavailable
+			contacts++
+			if contacts%7 != 0 || losses[m.ID] == tolerated {
+				return nil
 			}
-			return nil
+			losses[m.ID]++
+			return errUnavailable
 		})
 		f.cfg.Handler = handler(func(_ context.Context, tx *Tx, m *message) error {
 			if m.Attempt != 1 {
