@@ -36,7 +36,9 @@ func (s suite) run(ctx context.Context) (string, error) {
 		}
 	}
 	// A released test cannot be corrected if it depends on timing, so a failed one gets a second run.
+	// The first failure is printed, because it may also be a rare defect of the library.
 	repeated := r.unexpected(s.expected)
+	firstOutput := maps.Clone(r.output)
 	if r.finished && len(repeated) > 0 {
 		again := s.execute(ctx, topLevelPattern(repeated))
 		maps.Copy(r.outcome, again.outcome)
@@ -46,8 +48,8 @@ func (s suite) run(ctx context.Context) (string, error) {
 		return "", err
 	}
 	summary := fmt.Sprintf("%d passed, %d skipped, %d expected differences", len(r.with("pass")), len(r.with("skip")), len(s.expected)+len(s.hanging))
-	if len(repeated) > 0 {
-		summary += "; passed in a second run: " + strings.Join(repeated, " ")
+	for _, test := range repeated {
+		summary += fmt.Sprintf("\n%s passed only in a second run. The first printed:\n%s", test, firstOutput[test])
 	}
 	return summary, nil
 }
