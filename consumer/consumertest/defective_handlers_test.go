@@ -276,6 +276,18 @@ end $$`, func(ctx context.Context, tx pgx.Tx, p payment) error {
 		}),
 		[]string{"the handler returns before its goroutine has finished", "insert into ledger", "(through a pool)", "defective_handlers_test.go:"},
 	},
+	"goroutine beside a slow statement": {
+		handler(ledger, func(e consumertest.Env) func(context.Context, pgx.Tx, payment) error {
+			return func(ctx context.Context, tx pgx.Tx, p payment) error {
+				go func() {
+					_, _ = e.Pool.Exec(context.WithoutCancel(ctx), "insert into ledger values ($1, $2, $3)", id(ctx), p.Account, p.Cents)
+				}()
+				_, err := tx.Exec(ctx, "select pg_sleep(0.3)")
+				return err
+			}
+		}),
+		[]string{"the handler returns before its goroutine has finished", "insert into ledger", "(through a pool)", "defective_handlers_test.go:"},
+	},
 	"event lost after a rollback": {
 		withEnv(func(consumertest.Env) handleFunc {
 			var sent sync.Once

@@ -41,15 +41,31 @@ func NewInvocation(delayGoroutines bool) *Invocation {
 	return inv
 }
 
-// returnTimeout is how long a statement from another goroutine waits for the handler to return. After
-// that, the handler is assumed to be waiting for the goroutine.
-const returnTimeout = 100 * time.Millisecond
+const (
+	// returnTimeout is how long a statement from another goroutine waits for a busy handler, which
+	// may depend on that goroutine through the database.
+	returnTimeout = 2 * time.Second
+	// blockedInterval is how often that statement checks whether the handler is blocked.
+	blockedInterval = 100 * time.Millisecond
+)
+
+// awaitReturn waits for the handler to return. It returns false if the handler seems to wait for the
+// calling goroutine. Time alone does not show that, because a statement of the handler may be slow.
+func (inv *Invocation) awaitReturn() bool {
+	deadline := time.Now().Add(returnTimeout)
+	for !syncutil.ClosedWithin(inv.Returned, blockedInterval) {
+		if goroutines.Blocked(inv.Goroutine) || time.Now().After(deadline) {
+			return false
+		}
+	}
+	return true
+}
 
 // Record stores and returns a statement that the calling goroutine is about to send.
 func (inv *Invocation) Record(conn *pgx.Conn, sql string) Statement {
 	id, at, _ := goroutines.Current()
 	s := Statement{SQL: sql, InTx: conn == inv.Conn, Spawned: id != inv.Goroutine, At: at}
-	if s.Spawned && inv.delays.Load() && !syncutil.ClosedWithin(inv.Returned, returnTimeout) {
+	if s.Spawned && inv.delays.Load() && !inv.awaitReturn() {
 		inv.delays.Store(false)
 	}
 	s.Late = syncutil.Closed(inv.Returned)

@@ -34,6 +34,19 @@ func Traces() []string {
 	}
 }
 
+// Blocked reports whether a goroutine is asleep, or waits for a channel or a type of package sync.
+// A goroutine that waits for a processor or for the network is not blocked.
+func Blocked(id string) bool {
+	for _, trace := range Traces() {
+		if state, found := strings.CutPrefix(trace, "goroutine "+id+" ["); found {
+			return slices.ContainsFunc([]string{"chan ", "select", "sync.", "sleep"}, func(prefix string) bool {
+				return strings.HasPrefix(state, prefix)
+			})
+		}
+	}
+	return false
+}
+
 // startedBy returns the running descendants of parent by ID, except those of drivers and HTTP clients.
 func startedBy(parent string) map[string]Site {
 	all := Traces()
