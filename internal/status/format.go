@@ -113,6 +113,9 @@ func (s *Subscriber) Figures() Figures {
 		f.Delay = Span(seconds(s.DelaySeconds)) + s.onlyDelayed()
 		f.Failing = percent(s.FailureRatio)
 	}
+	if s.Paused() && s.DelaySeconds == 0 { // workers do not report the age of paused messages
+		f.Delay = "-"
+	}
 	if s.Lag != nil {
 		f.Lag = Number(*s.Lag)
 	}
