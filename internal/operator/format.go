@@ -11,9 +11,9 @@ import (
 )
 
 // Unknown lists the reasons why a message may not be found.
-const Unknown = "Either the message has not reached a worker, is in its first attempt, went to a dead-letter queue, " +
-	"or its deduplication record has expired. IDs must match exactly, including any prefix that the worker adds. " +
-	"Outbox events are found only if they have failed."
+const Unknown = "Either the message has not reached a worker, is in its first attempts, keeps crashing its worker, " +
+	"went to a dead-letter queue, or its deduplication record has expired. " +
+	"IDs must match exactly, including any prefix that the worker adds. Outbox events are found only if they have failed."
 
 var advice = map[consumer.Reason]string{
 	consumer.ReasonFailed:       "Every attempt so far has failed. Fix the cause of the error, then retry.",
