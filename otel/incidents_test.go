@@ -36,6 +36,8 @@ type situation struct {
 	subscriber string
 	handler    fleet.Handler
 	mayBeIdle  bool
+	// fill sends what is at the broker before the first worker starts. It may be nil.
+	fill func(p *fleet.Producer)
 	// begin is called once the first worker runs.
 	begin func(s *scene)
 
@@ -87,9 +89,10 @@ func situations() []situation {
 		{subscriber: "burst", begin: func(s *scene) { s.SendDated(500, time.Now()) }},
 		{subscriber: "small-batch", handler: fleet.Crawls, begin: func(s *scene) { s.SendDated(80, time.Now()) }},
 		{subscriber: "nightly-batch", handler: fleet.Slow, begin: func(s *scene) { s.SendDated(3000, time.Now()) }},
-		{subscriber: "old-topic", handler: fleet.Slow, begin: func(s *scene) {
+		{subscriber: "old-topic", handler: fleet.Slow, begin: func(*scene) {}, fill: func(p *fleet.Producer) {
+			// A running worker would see the backlog grow for as long as a busy machine takes to send it.
 			for age := range time.Duration(50) {
-				s.SendDated(20, hoursAgo(50-age))
+				p.SendDated(40, hoursAgo(50-age))
 			}
 		}},
 		{subscriber: "cron", mayBeIdle: true, begin: func(s *scene) { s.worker.Stop() }},
@@ -200,6 +203,9 @@ func (s *stage) play(newQueue func() *fleet.Producer) {
 		if c.subscriber != outbox.Subscriber {
 			sc.Producer = newQueue()
 			sc.spec = fleet.Spec{Subscriber: c.subscriber, Queue: sc.Queue, Handler: c.handler, MayBeIdle: c.mayBeIdle}
+		}
+		if c.fill != nil {
+			c.fill(sc.Producer)
 		}
 		sc.worker = s.Start(sc.spec)
 		scenes[c.subscriber] = sc
