@@ -5,7 +5,8 @@
 //
 // The black-box tests are the files of the external test packages, such as inbox_test. They are taken
 // from the git history, together with the release's own test helpers. A test may fail only if
-// test/compat/differences.txt lists it, and a listed test must fail.
+// test/compat/differences.txt lists it, and a listed test must fail. A failed test is not repeated,
+// because an intermittent failure may be a rare defect of the library.
 package main
 
 import (

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,22 +34,10 @@ func (s suite) run(ctx context.Context) (string, error) {
 			fmt.Print(r.output[test])
 		}
 	}
-	// A released test cannot be corrected if it depends on timing, so a failed one gets a second run.
-	// The first failure is printed, because it may also be a rare defect of the library.
-	repeated := r.unexpected(s.expected)
-	firstOutput := maps.Clone(r.output)
-	if r.finished && len(repeated) > 0 {
-		again := s.execute(ctx, topLevelPattern(repeated))
-		maps.Copy(r.outcome, again.outcome)
-		maps.Copy(r.output, again.output)
-	}
 	if err := s.verify(r); err != nil {
 		return "", err
 	}
 	summary := fmt.Sprintf("%d passed, %d skipped, %d expected differences", len(r.with("pass")), len(r.with("skip")), len(s.expected)+len(s.hanging))
-	for _, test := range repeated {
-		summary += fmt.Sprintf("\n%s passed only in a second run. The first printed:\n%s", test, firstOutput[test])
-	}
 	return summary, nil
 }
 
@@ -69,15 +56,6 @@ func (s suite) verify(r results) error {
 		problems = append(problems, fmt.Errorf("the tests did not finish:\n%s", r.output[""]))
 	}
 	return errors.Join(problems...)
-}
-
-func topLevelPattern(tests []string) string {
-	var names []string
-	for _, test := range tests {
-		name, _, _ := strings.Cut(test, "/")
-		names = append(names, name)
-	}
-	return "^(" + strings.Join(slices.Compact(names), "|") + ")$"
 }
 
 // exactPattern matches the named tests or subtests, but not their parents. go test splits a pattern at
