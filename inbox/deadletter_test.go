@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/memory"
@@ -397,11 +398,27 @@ func TestDeadLetterThatIsNotRemoved(t *testing.T) {
 	require.Zero(t, dead.n.Load())
 }
 
-// slowPublisher delays each dead letter.
-type slowPublisher struct{ published }
+// slowPublisher publishes a dead letter only after the server has ended an idle transaction on another
+// connection with these settings. The same limit has then expired for every older transaction.
+type slowPublisher struct {
+	published
+	b              *fixture
+	setting, limit string
+}
 
 func (p *slowPublisher) Publish(context.Context, consumer.Failure) error {
-	time.Sleep(2 * time.Second)
+	config := p.b.Pool.Config().ConnConfig
+	config.RuntimeParams[p.setting] = p.limit
+	conn, err := pgx.ConnectConfig(p.b.ctx, config)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(p.b.ctx)
+	if _, err := conn.Exec(p.b.ctx, "begin"); err != nil {
+		return err
+	}
+	_, ended := conn.WaitForNotification(p.b.ctx)
+	assert.ErrorContains(p.b.t, ended, "timeout (SQLSTATE 25P0")
 	p.n.Add(1)
 	return nil
 }
@@ -409,8 +426,8 @@ func (p *slowPublisher) Publish(context.Context, consumer.Failure) error {
 // Publishing may outlast idle_in_transaction_session_timeout, which must not cause repeated publishing.
 func TestDeadLetterThatIsPublishedSlowly(t *testing.T) {
 	b := newRunnerFixture(t)
-	dead := &slowPublisher{}
-	b.cfg.Inbox = b.withSettings(inbox.Config{}, "idle_in_transaction_session_timeout", "1500ms")
+	dead := &slowPublisher{b: b.fixture, setting: "idle_in_transaction_session_timeout", limit: "1500ms"}
+	b.cfg.Inbox = b.withSettings(inbox.Config{}, dead.setting, dead.limit)
 	b.cfg.DeadLetter, b.cfg.Attempts, b.cfg.HandlerTimeout = dead, 1, 1400*time.Millisecond
 	b.cfg.Probe = consumer.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond}
 	b.handle = func(context.Context, pgx.Tx, *consumer.Message) error { return errHandler }

@@ -5,7 +5,6 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,32 +48,19 @@ func TestCancelledWaitForAStandbyIsNoConfirmation(t *testing.T) {
 	b.requireEffects(1)
 }
 
-// slowLetters takes its time to publish.
-type slowLetters struct {
-	takes     time.Duration
-	published atomic.Int32
-}
-
-func (d *slowLetters) Publish(context.Context, consumer.Failure) error {
-	time.Sleep(d.takes)
-	d.published.Add(1)
-	return nil
-}
-
 func TestDeadLetterOutlastsTheLimitsOfTheServer(t *testing.T) {
 	b := newRunnerFixture(t)
-	limit := "idle_in_transaction_session_timeout"
+	dead := &slowPublisher{b: b.fixture, setting: "idle_in_transaction_session_timeout", limit: "2s"}
 	if b.Int(t, "select current_setting('server_version_num')::int") >= 170000 {
-		limit = "transaction_timeout"
+		dead.setting = "transaction_timeout"
 	}
-	dead := &slowLetters{takes: 2500 * time.Millisecond}
-	b.cfg.Inbox = b.withSettings(inbox.Config{}, limit, "2s")
+	b.cfg.Inbox = b.withSettings(inbox.Config{}, dead.setting, dead.limit)
 	b.cfg.DeadLetter, b.cfg.Attempts, b.cfg.HandlerTimeout = dead, 1, time.Second
 	b.handle = func(context.Context, pgx.Tx, *consumer.Message) error { return errHandler }
 	b.start()
 	b.publish(message("m1", "x"))
 	require.Eventually(t, func() bool { return b.Processed(t) == 0 }, waitTimeout, 50*time.Millisecond)
-	require.EqualValues(t, 1, dead.published.Load())
+	require.EqualValues(t, 1, dead.n.Load())
 }
 
 // PgBouncer gives the statement another name on the server, as this test does by hand.

@@ -119,18 +119,18 @@ func TestConnectionCutWhileIdle(t *testing.T) {
 	}
 }
 
-// The backoff resets after a stable connection. Otherwise the last reconnect would take two minutes.
+// The backoff resets after a stable connection. Otherwise the last reconnect would take minutes.
+// With so small a Min, a connection is stable once it has delivered a message.
 func TestBackoffResetsAfterStableConnection(t *testing.T) {
 	t.Parallel()
 	url := brokerURL(t)
 	c := newClient(t, url, nil)
 	p, proxied := newProxy(t, url)
-	w := start(t, newSource(t, rabbitmq.Config{URL: proxied, Queue: c.queue, Backoff: consumer.Backoff{Min: time.Millisecond, Max: time.Hour}}))
-	for range 18 {
+	w := start(t, newSource(t, rabbitmq.Config{URL: proxied, Queue: c.queue, Backoff: consumer.Backoff{Min: time.Microsecond, Max: time.Hour}}))
+	for range 30 {
 		c.send("a")
 		d := w.next()
 		_ = d.stream.Ack(t.Context(), d.Message) // a redelivery may belong to the broken stream
-		time.Sleep(15 * time.Millisecond)        // makes the connection count as stable
 		p.cut()
 	}
 }
