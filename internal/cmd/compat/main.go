@@ -28,10 +28,20 @@ const differencesFile = "test/compat/differences.txt"
 type release struct {
 	version string
 	commit  string
+	// corrected names, by file, a later commit from which a defective test helper is taken instead.
+	corrected map[string]string
 }
 
 func releases() []release {
-	return []release{{"0.4.0", "ab0fb192"}, {"0.3.0", "f02a3a1"}, {"0.2.0", "223855f"}, {"0.1.0", "71de2b7"}}
+	return []release{
+		{version: "0.4.0", commit: "ab0fb192"},
+		{version: "0.3.0", commit: "f02a3a1"},
+		{version: "0.2.0", commit: "223855f"},
+		{version: "0.1.0", commit: "71de2b7", corrected: map[string]string{
+			// It did not wait for the deletion of a topic, so a busy broker stored the next records in the old one.
+			"internal/kafkatest/remake.go": "223855f",
+		}},
+	}
 }
 
 // A selection narrows a run. Its zero value selects everything.
@@ -106,7 +116,7 @@ func testRelease(ctx context.Context, r release, only selection, expected differ
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	packages, err := unpack(ctx, r.commit, dir)
+	packages, err := unpack(ctx, r, dir)
 	if err != nil {
 		return nil, err
 	}

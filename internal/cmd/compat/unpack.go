@@ -35,10 +35,10 @@ var (
 // a type from the release's copy of an internal package to the library.
 const usesInternalTypes = "inbox/checkpoint_test.go"
 
-// unpack writes the commit to dir, without the implementation and white-box tests of its public packages.
+// unpack writes the release to dir, without the implementation and white-box tests of its public packages.
 // It returns the packages that have black-box tests.
-func unpack(ctx context.Context, commit, dir string) ([]string, error) {
-	files, err := archive(ctx, commit)
+func unpack(ctx context.Context, r release, dir string) ([]string, error) {
+	files, err := archive(ctx, r.commit)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func unpack(ctx context.Context, commit, dir string) ([]string, error) {
 		if err != nil || entry.IsDir() {
 			return err
 		}
-		content, err := fs.ReadFile(files, name)
+		content, err := r.readFile(ctx, files, name)
 		if err != nil {
 			return err
 		}
@@ -76,6 +76,17 @@ func unpack(ctx context.Context, commit, dir string) ([]string, error) {
 	})
 	slices.Sort(packages)
 	return slices.Compact(packages), err
+}
+
+// readFile returns a file from the release's files, or its corrected version.
+func (r release) readFile(ctx context.Context, files fs.FS, name string) (content []byte, err error) {
+	if commit, ok := r.corrected[name]; ok {
+		files, err = archive(ctx, commit)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return fs.ReadFile(files, name)
 }
 
 func rewritePaths(source []byte, library string) []byte {
