@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,7 +42,7 @@ func TestBudgetKeepsSlotsForIdleParts(t *testing.T) {
 		t.Run(fmt.Sprint(c.parts, " parts"), func(t *testing.T) {
 			t.Parallel()
 			budget := pgtx.BudgetOf(newPool(t, 8, nil))
-			budget.Expect(c.parts)
+			budget.Expect(pgtx.Consumer, c.parts)
 			require.Equal(t, c.most, budget.MaxPerPart())
 			greedy := pgtx.Part{Name: "greedy"}
 			for range c.most {
@@ -58,7 +59,7 @@ func TestBudgetKeepsSlotsForIdleParts(t *testing.T) {
 func TestFreeSlotGoesToThePartThatHoldsTheFewest(t *testing.T) {
 	t.Parallel()
 	budget := pgtx.BudgetOf(newPool(t, 3, nil))
-	budget.Expect(1) // rules out the overflow connection
+	budget.Expect(pgtx.Consumer, 1) // rules out the overflow connection
 	busy := pgtx.Part{Name: "busy"}
 	take(t, budget, busy)
 	release := take(t, budget, busy)
@@ -84,25 +85,23 @@ func TestFreeSlotGoesToThePartThatHoldsTheFewest(t *testing.T) {
 func TestBudgetKeepsTheOverflowForRoutes(t *testing.T) {
 	t.Parallel()
 	budget := pgtx.BudgetOf(newPool(t, 2, nil))
-	budget.Expect(3)
+	budget.Expect(pgtx.Consumer, 3)
 	take(t, budget, pgtx.Part{Name: "caller"})
 	requireRefused(t, budget, pgtx.Part{Name: "another consumer"})
-	take(t, budget, pgtx.Part{Name: "called", Route: true})
+	take(t, budget, pgtx.Part{Name: "called", Kind: pgtx.Route})
 }
 
 func TestExtensionLeavesHalfOfThePoolFree(t *testing.T) {
 	t.Parallel()
 	pool := newPool(t, 4, nil)
-	extension := newPool(t, 4, nil)
-	budget := pgtx.BudgetOf(pool)
-	budget.Extend(extension)
-	budget.Expect(2)
-	route := pgtx.Part{Name: "pay", Route: true}
+	budget := extended(t, pool, 4)
+	budget.Expect(pgtx.Consumer, 1)
+	budget.Expect(pgtx.Route, 1)
+	route := pgtx.Part{Name: "pay", Kind: pgtx.Route}
 	for range 4 {
 		take(t, budget, route)
 	}
 	require.EqualValues(t, 2, pool.Stat().AcquiredConns())
-	require.EqualValues(t, 2, extension.Stat().AcquiredConns())
 	requireRefused(t, budget, route)
 	for range 3 {
 		take(t, budget, pgtx.Part{Name: "billing"})
@@ -111,8 +110,16 @@ func TestExtensionLeavesHalfOfThePoolFree(t *testing.T) {
 
 func TestBudgetDoesWithoutARejectedExtension(t *testing.T) {
 	t.Parallel()
-	budget := pgtx.BudgetOf(newPool(t, 4, nil))
-	budget.Extend(newPool(t, 4, func(context.Context, *pgx.Conn) error { return errors.New("too many connections") }))
+	var full atomic.Bool
+	pool := newPool(t, 4, func(context.Context, *pgx.Conn) error {
+		if full.Load() {
+			return errors.New("too many connections")
+		}
+		return nil
+	})
+	fill(t, pool)()
+	full.Store(true)
+	budget := extended(t, pool, 4)
 	for range 3 {
 		take(t, budget, pgtx.Part{})
 	}

@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
 // ErrOutOfOrder is wrapped by the error for a sequence that is behind or cached. The text of that
@@ -67,7 +70,7 @@ type Monitor struct {
 // its result for a second, or longer if the queries are slow, so it can be called in a polling loop.
 func (m *Monitor) Check(ctx context.Context, db DB) error {
 	if start := time.Now(); !start.Before(m.expires) {
-		m.result = m.check(ctx, db)
+		m.result = m.checkOn(ctx, db)
 		if m.result == nil || errors.Is(m.result, ErrOutOfOrder) {
 			m.expires = start.Add(min(max(20*time.Since(start), time.Second), 30*time.Second))
 		}
@@ -77,6 +80,14 @@ func (m *Monitor) Check(ctx context.Context, db DB) error {
 
 // Invalidate makes the next Check query the database. Call it when the server may have changed.
 func (m *Monitor) Invalidate() { m.expires = time.Time{} }
+
+// checkOn does not wait for a pool that the program's own queries have filled.
+func (m *Monitor) checkOn(ctx context.Context, db DB) error {
+	if pool, ok := db.(*pgxpool.Pool); ok {
+		return pgtx.WithConn(ctx, pool, func(conn *pgxpool.Conn) error { return m.check(ctx, conn) })
+	}
+	return m.check(ctx, db)
+}
 
 func (m *Monitor) check(ctx context.Context, db DB) error {
 	var name, role string
