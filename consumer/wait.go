@@ -21,10 +21,11 @@ func (m *monitor) wait() *sourcelink.Wait {
 	starved := slices.ContainsFunc(streams, func(s *streamState) bool { return s.queue.Starved() })
 	if w := m.outageWait(); w != nil {
 		w.Starved = starved
+		w.Partial = m.fewKeysWait()
 		return w
 	}
 	if starved {
-		return &sourcelink.Wait{Reason: "all messages fail with an error that may be an outage", Starved: true}
+		return &sourcelink.Wait{Reason: "all messages fail with an error that may be an outage", Starved: true, Partial: m.fewKeysWait()}
 	}
 	if _, reason := m.missingIDs.state(); reason != nil {
 		return &sourcelink.Wait{Reason: reason.Error(), Partial: true, Over: m.missingIDs.found.Load}
@@ -36,6 +37,13 @@ func (m *monitor) wait() *sourcelink.Wait {
 		return &sourcelink.Wait{Reason: "a message can be neither processed nor set aside", Partial: true}
 	}
 	return nil
+}
+
+// fewKeysWait reports whether too few keys wait for a dependency to assume that all messages need it. The
+// source should then continue, because the runner stores those messages when they are delivered again.
+func (m *monitor) fewKeysWait() bool {
+	streak := m.tracker.Streak()
+	return m.pollsRetries && streak > 0 && streak < totalOutageStreak
 }
 
 func (m *monitor) outageWait() *sourcelink.Wait {
