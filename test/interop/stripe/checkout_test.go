@@ -84,6 +84,7 @@ func TestNoOrderIsWrong(t *testing.T) {
 	orders, kills := testmain.Size(40, 300), testmain.Size(2, 10)
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	w := newWorld(ctx, t)
+	w.stripe.locked(func() { w.stripe.random = rand.New(rand.NewPCG(1, 2)) })
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer cancel()
@@ -127,15 +128,16 @@ func newWorld(ctx context.Context, t *testing.T) *world {
 	w.pool, err = pgxpool.New(ctx, w.databaseURL)
 	require.NoError(t, err)
 	t.Cleanup(w.pool.Close)
-	tables, err := os.ReadFile("schema.sql")
-	require.NoError(t, err)
-	w.exec(string(tables))
+	for _, file := range []string{"schema.sql", "renewals.sql", "subscriptions.sql"} {
+		tables, err := os.ReadFile(file)
+		require.NoError(t, err)
+		w.exec(string(tables))
+	}
 	require.NoError(t, migrations.Apply(ctx, w.pool, migrations.Config{}))
 	w.listener, err = net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = w.listener.Close() })
 
-	w.stripe.random = rand.New(rand.NewPCG(1, 2))
 	w.stripe.onEffect = func(o object) {
 		syncutil.Signal(w.effects)
 		for range 2 {
@@ -194,7 +196,11 @@ func (w *world) post(ctx context.Context, path string, header http.Header, body 
 
 func (w *world) notify(ctx context.Context, intent object) {
 	defer w.unsent.Add(-1)
-	body, _ := json.Marshal(map[string]any{"id": "evt_" + intent.ID, "object": "event", "type": "payment_intent.succeeded",
+	kind := "payment_intent.succeeded"
+	if intent.Status != "succeeded" {
+		kind = "payment_intent.payment_failed"
+	}
+	body, _ := json.Marshal(map[string]any{"id": "evt_" + intent.ID, "object": "event", "type": kind,
 		"data": map[string]any{"object": intent}})
 	now := time.Now().Unix()
 	mac := hmac.New(sha256.New, []byte(webhookSecret))

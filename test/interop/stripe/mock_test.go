@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 
 	"github.com/stripe/stripe-go/v85"
@@ -20,19 +21,48 @@ type object struct {
 	path, owner string // owner is the customer of an intent, or the intent of a refund
 }
 
-// mock follows https://docs.stripe.com/api/errors, and replays the first response for each key, errors
-// included. A card's name is the status that its intent gets, "declined" for a card error, or
-// "detached" for an invalid request. It has no other protection against a second charge or refund.
+// mock follows https://docs.stripe.com/error-low-level, and replays the first response for each key, errors
+// included. A card's name is the status that its intent gets, or else one of the rejections, or "declined"
+// for a card error. It has no other protection against a second charge or refund.
 type mock struct {
 	mu        sync.Mutex
 	responses map[string]*httptest.ResponseRecorder
 	objects   []*object
 
 	loseResponses, failRefunds bool
+	wrongKey                   *rejection      // the response to every request; nil if the API key is right
+	dispute                    string          // the code with which refunds are rejected, if any
 	random                     *rand.Rand      // nil without random faults
 	faults                     map[string]int  // by name
 	stuck                      map[string]bool // keys with a stored 500 and no effect
 	onEffect                   func(object)    // called before the response is sent; may be nil
+}
+
+// rejection is an error of the type invalid_request_error.
+type rejection struct {
+	status      int
+	code, param string
+}
+
+func (r rejection) write(w http.ResponseWriter) {
+	w.WriteHeader(r.status)
+	fmt.Fprintf(w, `{"error":{"type":"invalid_request_error","code":%q,"param":%q,"message":"rejected"}}`, r.code, r.param)
+}
+
+// rejections are the cards whose intents are not created. Of these, the customer has only "unsupported".
+var rejections = map[string]rejection{
+	"detached":    {http.StatusBadRequest, "", ""},
+	"unknown":     {http.StatusBadRequest, "resource_missing", "payment_method"},
+	"unsupported": {http.StatusBadRequest, "", "payment_method"},
+	"too small":   {http.StatusBadRequest, "amount_too_small", "amount"},
+	"test only":   {http.StatusBadRequest, "testmode_charges_only", ""},
+}
+
+// wrongKeys are the responses to an API key that does not belong to the customer's account and mode.
+var wrongKeys = map[string]rejection{
+	"no such customer": {http.StatusBadRequest, "resource_missing", "customer"},
+	"no such card":     {http.StatusBadRequest, "resource_missing", "payment_method"},
+	"revoked":          {http.StatusUnauthorized, "", ""},
 }
 
 func newMock() *mock {
@@ -86,11 +116,14 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
+	case m.wrongKey != nil: // it has no access to this account's idempotency keys either
+		m.wrongKey.write(w)
+		return
 	case m.fault("429", 15):
 		fail(w, http.StatusTooManyRequests, "invalid_request_error", "rate_limit")
 		return
 	case r.Method == http.MethodGet:
-		_ = json.NewEncoder(w).Encode(map[string]any{"object": "list", "data": m.list(r.URL.Path, owner)})
+		_ = json.NewEncoder(w).Encode(m.get(r.URL.Path, owner))
 		return
 	}
 	key := r.Header.Get("Idempotency-Key")
@@ -102,6 +135,27 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.WriteHeader(m.responses[key].Code)
 	_, _ = w.Write(m.responses[key].Body.Bytes())
+}
+
+func (m *mock) get(path, owner string) any {
+	for _, o := range m.objects {
+		if path == o.path+"/"+o.ID {
+			return o
+		}
+	}
+	if strings.HasSuffix(path, "/payment_methods") {
+		return map[string]any{"object": "list", "data": []object{{ID: "succeeded"}, {ID: "unsupported"}}}
+	}
+	return map[string]any{"object": "list", "data": m.list(path, owner)}
+}
+
+// decide gives the customer's latest intent a status, and returns it.
+func (m *mock) decide(customer, status string) object {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := m.list(intents, customer)
+	all[len(all)-1].Status = status
+	return *all[len(all)-1]
 }
 
 func (m *mock) firstResponse(r *http.Request, key, owner string) *httptest.ResponseRecorder {
@@ -123,13 +177,17 @@ func (m *mock) firstResponse(r *http.Request, key, owner string) *httptest.Respo
 func (m *mock) create(w http.ResponseWriter, r *http.Request, owner string) {
 	o := &object{ID: fmt.Sprint("id_", len(m.objects)), Status: r.FormValue("payment_method"), path: r.URL.Path, owner: owner,
 		Metadata: map[string]string{"step_key": r.FormValue("metadata[step_key]"), "order": r.FormValue("metadata[order]")}}
+	rejected, isRejected := rejections[o.Status]
 	switch {
+	case o.path == refunds && m.dispute != "":
+		rejection{http.StatusBadRequest, m.dispute, ""}.write(w)
+		return
 	case o.path == refunds && m.failRefunds:
 		o.Status = "failed"
 	case o.path == refunds:
 		o.Status = "succeeded"
-	case o.Status == "detached":
-		fail(w, http.StatusBadRequest, "invalid_request_error", "resource_missing")
+	case isRejected:
+		rejected.write(w)
 		return
 	}
 	m.objects = append(m.objects, o)

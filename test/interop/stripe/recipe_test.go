@@ -9,25 +9,35 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/stripe/stripe-go/v85"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/steps"
 )
 
-func TestRecipe(t *testing.T) {
-	t.Parallel()
+func newStore(t *testing.T) *steps.Store {
 	db := pgtest.New(t)
 	store, err := steps.New(db.Pool, steps.Config{Schema: db.Schema, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	t.Cleanup(store.Close)
-	for _, card := range []string{"succeeded", "declined", "detached", "requires_payment_method", "processing"} {
+	return store
+}
+
+func startMock(t *testing.T) (*mock, *stripe.Client) {
+	m := newMock()
+	server := httptest.NewServer(m)
+	t.Cleanup(server.Close)
+	return m, newClient(server.URL)
+}
+
+func TestRecipe(t *testing.T) {
+	t.Parallel()
+	store := newStore(t)
+	for _, card := range []string{"succeeded", "declined", "detached", "unknown", "requires_payment_method", "processing"} {
 		for _, lost := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, response lost %t", card, lost), func(t *testing.T) {
 				t.Parallel()
-				m := newMock()
-				server := httptest.NewServer(m)
-				t.Cleanup(server.Close)
-				sc := newClient(server.URL)
+				m, sc := startMock(t)
 				scope := store.Of("billing", t.Name())
 				// attempt repeats a call whose first response is lost.
 				attempt := func(call func() error) error {
@@ -50,7 +60,7 @@ func TestRecipe(t *testing.T) {
 				case "succeeded":
 					require.NoError(t, err)
 				case "processing":
-					require.ErrorContains(t, err, "undecided")
+					require.ErrorIs(t, err, ErrPending)
 					m.locked(func() { m.objects[0].Status = "succeeded" })
 				default:
 					require.ErrorIs(t, err, steps.ErrRefused)
@@ -60,7 +70,9 @@ func TestRecipe(t *testing.T) {
 
 				refund := func() error { return Refund(t.Context(), sc, scope, intent) }
 				m.locked(func() { m.failRefunds = true })
-				require.ErrorIs(t, attempt(refund), steps.ErrRefused)
+				err := attempt(refund)
+				require.ErrorIs(t, err, steps.ErrRefused)
+				require.NotErrorIs(t, err, ErrDisputed)
 				m.locked(func() { m.failRefunds = false })
 				require.NoError(t, steps.Resolve(t.Context(), scope, "refund", nil))
 				require.NoError(t, attempt(refund))
@@ -68,6 +80,42 @@ func TestRecipe(t *testing.T) {
 				charges, returned := m.balance("cus_1")
 				require.Equal(t, []int{1, 1}, []int{charges, returned})
 			})
+		}
+	}
+}
+
+func TestOurMistakeIsNoDecline(t *testing.T) {
+	t.Parallel()
+	store := newStore(t)
+	m, sc := startMock(t)
+	charge := func(order, card string) error {
+		_, err := Charge(t.Context(), sc, store.Of("billing", order), Payment{Customer: order, Card: card, Cents: 500})
+		return err
+	}
+	requireFailure := func(name string, err error) {
+		require.Error(t, err, name)
+		require.NotErrorIs(t, err, steps.ErrRefused, name)
+		require.NotErrorIs(t, err, ErrPending, name)
+	}
+	for _, card := range []string{"unsupported", "too small", "test only", "requires_action"} {
+		requireFailure(card, charge(card, card))
+	}
+	for name, response := range wrongKeys {
+		m.locked(func() { m.wrongKey = &response })
+		requireFailure(name, charge(name, "succeeded"))
+		m.locked(func() { m.wrongKey = nil })
+		require.NoError(t, charge(name, "succeeded"))
+	}
+}
+
+func TestEveryAttemptLearnsOfADispute(t *testing.T) {
+	t.Parallel()
+	store := newStore(t)
+	m, sc := startMock(t)
+	for _, code := range []string{"charge_disputed", "refund_disputed_payment"} {
+		m.locked(func() { m.dispute = code })
+		for range 2 {
+			require.ErrorIs(t, Refund(t.Context(), sc, store.Of("billing", code), "pi_1"), ErrDisputed, code)
 		}
 	}
 }
@@ -91,12 +139,17 @@ func (m *mock) balance(customer string) (charges, returned int) {
 
 func TestManualQuotesTheProgram(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/payments.md")
-	require.NoError(t, err)
-	for _, file := range []string{"checkout.go", "stripe.go", "schema.sql"} {
-		source, err := os.ReadFile(file)
+	for page, files := range map[string][]string{
+		"payments.md": {"checkout.go", "stripe.go", "schema.sql", "subscriptions.go", "subscriptions.sql"},
+		"outbox.md":   {"renewals.go", "renewals.sql"},
+	} {
+		text, err := os.ReadFile("../../../docs/" + page)
 		require.NoError(t, err)
-		parts := strings.SplitN(string(source), "\n)\n\n", 2) // the page omits the imports
-		require.True(t, strings.Contains(string(page), parts[len(parts)-1]+"```"), "docs/payments.md must quote %s", file)
+		for _, file := range files {
+			source, err := os.ReadFile(file)
+			require.NoError(t, err)
+			parts := strings.SplitN(string(source), "\n)\n\n", 2) // the page omits the imports
+			require.True(t, strings.Contains(string(text), parts[len(parts)-1]+"```"), "docs/%s must quote %s", page, file)
+		}
 	}
 }
