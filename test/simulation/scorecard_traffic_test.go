@@ -1,0 +1,189 @@
+package simulation
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/brokers/memory"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/inbox"
+)
+
+const (
+	trafficWarmUp = 30 * time.Second // before the provider begins to fail
+	trafficOnTime = 10 * time.Second // the longest delay of a message that is on time
+)
+
+// traffic is the producer and the handler of an incident. It records what happens to each message.
+type traffic struct {
+	incident
+	broker      *memory.Broker
+	faultBegins time.Time
+	faultEnds   time.Time
+	nextMessage time.Time
+
+	mu          sync.Mutex
+	messages    []trafficMessage
+	failedCalls int
+	repaired    bool // no call fails any more
+}
+
+type trafficMessage struct {
+	sent    time.Time
+	handled time.Time // zero until a call succeeds
+	calls   int
+}
+
+// delay returns how long the message has waited for its successful call, or has waited so far.
+func (m trafficMessage) delay() time.Duration {
+	if m.handled.IsZero() {
+		return time.Since(m.sent)
+	}
+	return m.handled.Sub(m.sent)
+}
+
+func newTraffic(i incident) *traffic {
+	now := time.Now()
+	return &traffic{
+		incident:    i,
+		broker:      memory.New(),
+		faultBegins: now.Add(trafficWarmUp),
+		faultEnds:   now.Add(trafficWarmUp + i.lasts),
+		nextMessage: now,
+	}
+}
+
+// flow publishes the messages that are due, and lets at most a second pass.
+func (tr *traffic) flow() {
+	if !time.Now().Before(tr.nextMessage) {
+		tr.nextMessage = tr.nextMessage.Add(tr.interval)
+		tr.publish()
+		if tr.sent() == incidentBurstStart {
+			for range tr.burst {
+				tr.publish()
+			}
+		}
+	}
+	time.Sleep(min(time.Until(tr.nextMessage), time.Second))
+}
+
+func (tr *traffic) publish() {
+	tr.mu.Lock()
+	n := len(tr.messages)
+	tr.messages = append(tr.messages, trafficMessage{sent: time.Now()})
+	tr.mu.Unlock()
+	tr.broker.Publish(&consumer.Message{
+		ID:   strconv.Itoa(n),
+		Key:  []byte(tr.keyOf(n)),
+		Body: []byte("{}"),
+		Time: time.Now(),
+	})
+}
+
+// handle makes one call to the provider for all messages. The first message decides whether it fails.
+func (tr *traffic) handle(_ context.Context, tx pgx.Tx, messages []*consumer.Message) error {
+	var numbers []int
+	var keys []string
+	for _, m := range messages {
+		n, err := strconv.Atoi(m.ID)
+		if err != nil {
+			return err
+		}
+		numbers = append(numbers, n)
+		keys = append(keys, string(m.Key))
+	}
+	if !tr.call(numbers[0]) {
+		time.Sleep(tr.failure + time.Millisecond) // a retry loop without a delay must not stop the clock
+		return tr.err
+	}
+	time.Sleep(tr.work)
+	tr.markHandled(numbers)
+	return inbox.Queue(tx, "insert into effects (number, key) select * from unnest($1::int[], $2::text[])", numbers, keys)
+}
+
+// call records a call for message n, and reports whether it succeeds.
+func (tr *traffic) call(n int) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	call := tr.messages[n].calls
+	tr.messages[n].calls++
+	if tr.providerFails(n) && tr.failsCall(n, call) {
+		tr.failedCalls++
+		return false
+	}
+	return true
+}
+
+// providerFails reports whether the provider that message n may need is faulty now. The caller holds tr.mu.
+func (tr *traffic) providerFails(n int) bool {
+	now := time.Now()
+	if tr.repaired || now.Before(tr.faultBegins) {
+		return false
+	}
+	return now.Before(tr.faultEnds) || !tr.recovers(n)
+}
+
+func (tr *traffic) markHandled(numbers []int) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for _, n := range numbers {
+		tr.messages[n].handled = time.Now()
+	}
+}
+
+// repair ends the faults that do not end by themselves.
+func (tr *traffic) repair() {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.repaired = true
+}
+
+func (tr *traffic) sent() int {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return len(tr.messages)
+}
+
+func (tr *traffic) failures() int {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.failedCalls
+}
+
+// caughtUp reports whether no message that can succeed is overdue.
+func (tr *traffic) caughtUp() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for n, m := range tr.messages {
+		overdue := m.handled.IsZero() && m.delay() > trafficOnTime
+		if overdue && tr.recovers(n) {
+			return false
+		}
+	}
+	return true
+}
+
+// unaffected returns the messages that were sent during the fault, and did not need the provider.
+func (tr *traffic) unaffected() (messages []trafficMessage) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for n, m := range tr.messages {
+		duringFault := !m.sent.Before(tr.faultBegins) && m.sent.Before(tr.faultEnds)
+		if duringFault && !tr.affects(n) {
+			messages = append(messages, m)
+		}
+	}
+	return messages
+}
+
+// from returns message n and all later ones.
+func (tr *traffic) from(n int) []trafficMessage {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return slices.Clone(tr.messages[n:])
+}
