@@ -21,11 +21,11 @@ func (m *monitor) wait() *sourcelink.Wait {
 	starved := slices.ContainsFunc(streams, func(s *streamState) bool { return s.queue.Starved() })
 	if w := m.outageWait(); w != nil {
 		w.Starved = starved
-		w.Partial = m.fewKeysWait()
+		w.Partial = m.tracker.Streak() > 0 && m.storesRedeliveries()
 		return w
 	}
 	if starved {
-		return &sourcelink.Wait{Reason: "all messages fail with an error that may be an outage", Starved: true, Partial: m.fewKeysWait()}
+		return &sourcelink.Wait{Reason: "all messages fail with an error that may be an outage", Starved: true, Partial: m.storesRedeliveries()}
 	}
 	if _, reason := m.missingIDs.state(); reason != nil {
 		return &sourcelink.Wait{Reason: reason.Error(), Partial: true, Over: m.missingIDs.found.Load}
@@ -39,11 +39,10 @@ func (m *monitor) wait() *sourcelink.Wait {
 	return nil
 }
 
-// fewKeysWait reports whether too few keys wait for a dependency to assume that all messages need it. The
-// source should then continue, because the runner stores those messages when they are delivered again.
-func (m *monitor) fewKeysWait() bool {
-	streak := m.tracker.Streak()
-	return m.pollsRetries && streak > 0 && streak < totalOutageStreak
+// storesRedeliveries reports whether a message that waits for a dependency would be stored if it were delivered
+// again. The source should then continue, because too few have failed to assume that all need that dependency.
+func (m *monitor) storesRedeliveries() bool {
+	return m.pollsRetries && m.tracker.Streak() < totalOutageStreak
 }
 
 func (m *monitor) outageWait() *sourcelink.Wait {
