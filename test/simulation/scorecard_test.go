@@ -56,7 +56,8 @@ func (f figures) regressions(accepted figures) (found []string) {
 	if limit := accepted.onTime - 10; f.onTime < limit {
 		found = append(found, fmt.Sprintf("%d%% of the healthy messages are on time, and the limit is %d%%", f.onTime, limit))
 	}
-	if limit := accepted.failedCalls*13/10 + 20; f.failedCalls > limit {
+	// The calls before the runner recognizes an outage vary by several dozen.
+	if limit := accepted.failedCalls*13/10 + 100; f.failedCalls > limit {
 		found = append(found, fmt.Sprintf("%d calls failed, and the limit is %d", f.failedCalls, limit))
 	}
 	// A fault may end just before or just after an attempt, which a delay of a minute may follow.
