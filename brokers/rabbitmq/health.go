@@ -21,6 +21,9 @@ type healthTracker struct {
 	cause  error     // why the queue is not consumed; nil when it is
 	since  time.Time // when consuming stopped
 	series brokerlog.Series
+
+	// undeliverable outlasts subscriptions, because each of them succeeds before that message ends it.
+	undeliverable error
 }
 
 func newHealthTracker(c Config, nodes []node) *healthTracker {
@@ -38,10 +41,17 @@ func newHealthTracker(c Config, nodes []node) *healthTracker {
 func (s *healthTracker) health() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.cause == nil || s.cause == errNotRunning {
+	if s.cause == nil {
+		return s.undeliverable
+	}
+	if s.cause == errNotRunning {
 		return s.cause
 	}
-	return fmt.Errorf("%w (queue %q at %s is not consumed since %s)", s.cause, s.queue, s.addr, s.since.Format(time.RFC3339))
+	err := fmt.Errorf("%w (queue %q at %s is not consumed since %s)", s.cause, s.queue, s.addr, s.since.Format(time.RFC3339))
+	if s.undeliverable != nil {
+		return fmt.Errorf("%w; latest failure: %w", s.undeliverable, err)
+	}
+	return err
 }
 
 func (s *healthTracker) begin() { s.set(errConnecting) }
@@ -53,6 +63,23 @@ func (s *healthTracker) set(cause error) {
 	s.cause = cause
 	s.since = time.Now()
 	s.series = brokerlog.Series{}
+	s.undeliverable = nil
+}
+
+// recordUndeliverable records and logs that a message cannot be delivered.
+func (s *healthTracker) recordUndeliverable(cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.undeliverable = fmt.Errorf("%w (queue %q, since %s)", cause, s.queue, time.Now().Format(time.RFC3339))
+	s.log.Error("a message cannot be delivered; receiving one at a time, so that the queue drops no others with it", "error", cause)
+}
+
+// recordDeliverable records and logs that the full prefetch applies again.
+func (s *healthTracker) recordDeliverable() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.undeliverable = nil
+	s.log.Info("no message blocks the queue; restoring the prefetch")
 }
 
 // recordSuccess records that the queue is being consumed.
