@@ -1,0 +1,49 @@
+package retention
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
+	"github.com/ackafter/ackafter/internal/syncutil"
+)
+
+// sweepStepUses deletes the rows of step_uses that workers have left behind, for example when they stopped. The
+// rows have no age, so the table is read by its index. A schema or role without the table is no error.
+func (p pass) sweepStepUses(ctx context.Context) error {
+	var catalog pgtx.Catalog
+	err := p.cfg.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) (err error) {
+		catalog, err = pgtx.ReadCatalog(ctx, conn, p.cfg.Schema, steprow.Tables()...)
+		return err
+	})
+	// If row-level security hid a step, its row would look unneeded.
+	seesSteps := catalog.Can("select", stepsTable) && !catalog.Filtered(stepsTable)
+	if !seesSteps || !catalog.Allows(pgtx.Grants{"step_uses": "select, delete"}) {
+		return err
+	}
+	sql := steprow.SQL{Schema: p.schema}
+	for after := ""; ; {
+		began := time.Now()
+		var keys []string
+		err := p.cfg.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) (err error) {
+			rows, _ := conn.Query(ctx, `select call_key from `+p.schema+`.step_uses where call_key > $1::text order by call_key limit $2::int`,
+				pgx.QueryExecModeExec, after, maxRows) // CollectRows returns the error
+			keys, err = pgx.CollectRows(rows, pgx.RowTo[string])
+			if err == nil && len(keys) > 0 {
+				_, err = sql.SweepUses(ctx, conn, keys)
+			}
+			return err
+		})
+		if err != nil || len(keys) < maxRows {
+			return err
+		}
+		after = keys[len(keys)-1]
+		if !syncutil.Sleep(ctx, time.Duration(float64(time.Since(began))*(1/p.cfg.DutyCycle-1))) {
+			return ctx.Err()
+		}
+	}
+}
