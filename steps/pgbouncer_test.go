@@ -4,6 +4,8 @@ package steps_test
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,7 +28,8 @@ func TestTimeoutBehindAFullPoolerNamesItsSetting(t *testing.T) {
 	pool, err := pgxpool.New(t.Context(), bouncer.URL()+"&default_query_exec_mode=exec")
 	require.NoError(t, err)
 	defer pool.Close()
-	store, err := steps.New(pool, steps.Config{Schema: db.Schema, DatabaseTimeout: 500 * time.Millisecond})
+	var log strings.Builder
+	store, err := steps.New(pool, steps.Config{Schema: db.Schema, DatabaseTimeout: 500 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	require.NoError(t, err)
 	defer store.Close()
 	require.NoError(t, store.Check(t.Context()))
@@ -39,4 +42,5 @@ func TestTimeoutBehindAFullPoolerNamesItsSetting(t *testing.T) {
 	require.ErrorIs(t, err, consumer.ErrPossibleOutage)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "pool_size")
+	require.Regexp(t, "WARN.*PgBouncer.*pool_size", log.String())
 }
