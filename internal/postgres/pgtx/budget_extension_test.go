@@ -140,3 +140,10 @@ func TestExtensionOutlivesAnotherApp(t *testing.T) {
 	fill(t, pool)
 	requireStatementRuns(t, pool)
 }
+
+func TestRouteOfAnIdleAppStaysInThePool(t *testing.T) {
+	t.Parallel()
+	pool := newPool(t, 4, nil)
+	take(t, extended(t, pool, 0, billing, billing, billing, pay), pay)
+	require.EqualValues(t, 1, pool.Stat().AcquiredConns())
+}

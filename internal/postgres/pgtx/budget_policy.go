@@ -62,7 +62,7 @@ func (b *Budget) mainOrFallback(held int) *source {
 func (b *Budget) reservedFrom(held int, hasFallback bool) int {
 	forConsumers := min(b.parts.idle(Consumer), MaxReserved)
 	switch {
-	case held == 0 && hasFallback && b.isSmall():
+	case held == 0 && hasFallback && b.isSmall() && b.isScarce():
 		return forConsumers
 	case held == 0:
 		return 0
@@ -94,6 +94,17 @@ func (b *Budget) half() int { return (b.main.size + 2) / 2 }
 // isSmall reports whether rule 2 applies.
 func (b *Budget) isSmall() bool {
 	return b.extension.pool != nil && b.slotsBeside(b.parts.total()-1) < b.half()
+}
+
+// isScarce reports whether a route or publisher should prefer its fallback connection to a slot that a
+// consumer may need. Otherwise it does not, because that connection usually has to be opened first.
+func (b *Budget) isScarce() bool {
+	for _, s := range b.shares {
+		if s.held > 1 {
+			return true
+		}
+	}
+	return b.main.free() <= 1
 }
 
 // usable returns the free slots of a source outside the main pool, unless the server has just rejected a connection.
