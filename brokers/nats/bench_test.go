@@ -28,21 +28,20 @@ const benchWorkers = 10
 // and ends when the server has all acknowledgements.
 func BenchmarkCompareHandWritten(b *testing.B) {
 	const rounds, messages = 20, 1000
-	contender := func(name string, start func(*broker, *pgtest.DB)) turns.Contender {
+	contender := func(name string, start func(*broker, *pgtest.DB, *gate)) turns.Contender {
 		db := pgtest.New(b)
 		db.MustExec(b, `create table %s.accounts (id int primary key, balance bigint not null default 0)`)
 		db.MustExec(b, `insert into %s.accounts select generate_series(0, 999)`)
 		queue := newBroker(b, jetstream.ConsumerConfig{})
-		start(queue, db)
+		filling := new(gate)
+		start(queue, db, filling)
 		sent := 0
 		return turns.Contender{Name: name, Turn: func() float64 {
-			_, err := queue.js.PauseConsumer(b.Context(), streamName, consumerName, time.Now().Add(time.Hour))
-			require.NoError(b, err)
+			filling.Lock()
 			queue.send(sent, messages)
 			sent += messages
 			began := time.Now()
-			_, err = queue.js.ResumeConsumer(b.Context(), streamName, consumerName)
-			require.NoError(b, err)
+			filling.Unlock()
 			for queue.info().AckFloor.Stream < uint64(sent) {
 				require.Less(b, time.Since(began), time.Minute)
 				time.Sleep(5 * time.Millisecond)
@@ -55,9 +54,17 @@ func BenchmarkCompareHandWritten(b *testing.B) {
 	turns.Compare(b, rounds, contender("hand-10-1ms", startByHand), contender("readme-1ms", startApp))
 }
 
+// gate holds the handlers back while it is locked, so that publishing is not measured.
+type gate struct{ sync.Mutex }
+
+func (g *gate) pass() {
+	g.Lock()
+	defer g.Unlock()
+}
+
 const updateSQL = `update %s.accounts set balance = balance + 1 where id = mod($1::int, 1000)`
 
-func startApp(b *broker, db *pgtest.DB) {
+func startApp(b *broker, db *pgtest.DB, filling *gate) {
 	app, err := ackafter.Open(b.t.Context(), ackafter.Config{
 		DatabaseURL:        pgtest.URL(b.t),
 		Schema:             db.Schema,
@@ -69,12 +76,15 @@ func startApp(b *broker, db *pgtest.DB) {
 	require.NoError(b.t, err)
 	b.t.Cleanup(app.Close)
 	update := db.SQL(updateSQL)
-	book := func(ctx context.Context, tx pgx.Tx, n int) error { return inbox.ExecOne(ctx, tx, update, n) }
+	book := func(ctx context.Context, tx pgx.Tx, n int) error {
+		filling.pass()
+		return inbox.ExecOne(ctx, tx, update, n)
+	}
 	app.Consume(ackafter.Consumer{Name: "billing", Source: b.source(nats.Config{}), Handler: consumer.JSON(book), Workers: benchWorkers})
 	background(b.t, app.Run)
 }
 
-func startByHand(b *broker, db *pgtest.DB) {
+func startByHand(b *broker, db *pgtest.DB, filling *gate) {
 	db.MustExec(b.t, `create table %s.seen (subscriber text, id text, at timestamptz default now(), primary key (subscriber, id))`)
 	config, err := pgxpool.ParseConfig(pgtest.URL(b.t))
 	require.NoError(b.t, err)
@@ -92,6 +102,7 @@ func startByHand(b *broker, db *pgtest.DB) {
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			tag, err := tx.Exec(ctx, insert, m.Headers().Get(jetstream.MsgIDHeader))
 			if err == nil && tag.RowsAffected() == 1 {
+				filling.pass()
 				_, err = tx.Exec(ctx, update, string(m.Data()))
 			}
 			return err
