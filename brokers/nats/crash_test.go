@@ -35,7 +35,7 @@ func startChild(t *testing.T, test string, arguments ...any) *subprocess.Process
 	return subprocess.Start(t, cmd)
 }
 
-// Guarantee: I1, I2, I5.
+// Guarantee: I1, I2, B8.
 func TestKilledWorkersAndServersLoseNothing(t *testing.T) {
 	t.Parallel()
 	const messages, kills, acksPerWorker = 5000, 20, 150
