@@ -4,13 +4,17 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/outbox"
 )
 
 func TestRewindsAreReportedUntilAnOperatorHasDecided(t *testing.T) {
@@ -92,6 +96,14 @@ values ('billing', 'a', 'failed', '', 3, '', '', '{}', '{}', '', now() + interva
 		})
 	}
 	require.True(t, timersWait())
+
+	db.MustExec(t, `update %s.checkpoints set restored_at = now() - interval '1 hour', compared_at = now() - interval '1 hour',
+	server = `+checkpointtable.ServerSQL, db.Table("checkpoints"))
+	require.False(t, timersWait(), "no event is due")
+	overdue := outbox.Event{Topic: "t", NotBefore: time.Now().Add(-time.Minute)}
+	write := func(tx pgx.Tx) error { return outbox.Writer{Schema: db.Schema}.Write(t.Context(), tx, overdue) }
+	require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, write))
+	require.True(t, timersWait(), "after a long replay")
 	db.MustExec(t, "update %s.failed_messages set next_attempt_at = null")
 	require.False(t, timersWait())
 }
