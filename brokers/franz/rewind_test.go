@@ -38,6 +38,7 @@ func TestRewindAfterFailoverUnderLoad(t *testing.T) {
 
 // Guarantee: C13.
 func TestRewindOfAnAppIsSafeOutsideTheDatabase(t *testing.T) {
+	testmain.SkipUnlessFull(t) // test/interop/switchover has a shorter failover
 	t.Parallel()
 	rewindtest.AppFailover(t, committingEvery(50*time.Millisecond))
 }
