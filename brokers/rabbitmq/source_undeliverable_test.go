@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -174,11 +175,15 @@ func TestUndeliverableMessageIsReportedUntilItIsRemoved(t *testing.T) {
 	c.sendAll(amqp.Publishing{MessageId: undeliverableID})
 	var ended, unreported atomic.Int64
 	var source *rabbitmq.Source
+	subscribed := func() bool { return !strings.Contains(fmt.Sprint(source.Health()), "is not consumed") }
 	end := endAtUndeliverable(nil, &ended)()
 	source = filteredSource(t, url, c.queue, func() frameFilter {
 		return func(client net.Conn, frame []byte) bool {
-			if ended.Load() >= 3 && isMethod(frame, basicDeliver) && source.Health() == nil {
-				unreported.Add(1)
+			if ended.Load() >= 3 && isMethod(frame, basicDeliver) {
+				poll.Within(limit, subscribed)
+				if source.Health() == nil {
+					unreported.Add(1)
+				}
 			}
 			return end(client, frame)
 		}
