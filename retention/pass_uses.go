@@ -12,6 +12,16 @@ import (
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
+// cleanStepUses only logs a failure, because the rows of step_uses have no period that the pass could miss.
+func (p pass) cleanStepUses(ctx context.Context) {
+	if p.dryRun {
+		return
+	}
+	if err := p.sweepStepUses(ctx); err != nil && ctx.Err() == nil {
+		p.cfg.Logger.WarnContext(ctx, "old rows could not be deleted: trying again later", "db.collection.name", "step_uses", "error", err)
+	}
+}
+
 // sweepStepUses deletes the rows of step_uses that workers have left behind, for example when they stopped. The
 // rows have no age, so the table is read by its index. A schema or role without the table is no error.
 func (p pass) sweepStepUses(ctx context.Context) error {
