@@ -38,7 +38,7 @@ func TestContests(t *testing.T) {
 }
 
 func testHeat(t *testing.T, h heat) {
-	servers.RequireShared(t, map[string]string{"rabbitmq": "AMQP_URL", "kafka": "KAFKA_BROKERS"}[h.broker])
+	servers.RequireShared(t, map[string]string{"rabbitmq": "AMQP_URL", "kafka": "KAFKA_BROKERS", noBroker: "DATABASE_URL"}[h.broker])
 	db, err := openDatabase(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +50,8 @@ func testHeat(t *testing.T, h heat) {
 	}
 	for i, got := range result.Cases {
 		counted := got.Trips > 0 && got.Statements > 0 && got.WAL > 0
-		if got.PerSecond.Value <= 0 || !counted || h.cases[i].keepsRecords() != (got.Disk > 0) {
+		timed := got.PerSecond.Value > 0 && (got.DelayMillis != 0) == (h.cases[i].DelaySamples > 0)
+		if !timed || !counted || h.cases[i].keepsRecords() != (got.Disk > 0) {
 			t.Errorf("%+v", got)
 		}
 	}

@@ -30,6 +30,11 @@ type work struct {
 	wire  *wire
 	gate  *gate
 	meter *meter
+
+	// These are for cases without a broker.
+	queueOpened    chan commandQueue // capacity 1
+	commands       commandQueue      // from queueOpened
+	handlerStarted chan time.Time    // capacity 1
 }
 
 // childMain runs one case for as many turns as the parent asks for; see [process].
@@ -39,10 +44,6 @@ func childMain(ctx context.Context) error {
 		return err
 	}
 	defer w.pool.Close()
-	b, err := openBroker(w.Broker)
-	if err != nil {
-		return err
-	}
 	if w.Profiles != "" {
 		f, err := os.Create(filepath.Join(w.Profiles, w.Case.Name+".pprof"))
 		if err != nil {
@@ -57,7 +58,7 @@ func childMain(ctx context.Context) error {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		cancel(errors.Join(errors.New("the consumer stopped"), w.consume(ctx, b)))
+		cancel(errors.Join(errors.New("the consumer stopped"), w.consume(ctx)))
 	}()
 	err = w.takeTurns(ctx)
 	cancel(nil)
@@ -71,6 +72,8 @@ func newWork(ctx context.Context) (*work, error) {
 		return nil, err
 	}
 	w := &work{task: t, sql: newStatements(t.Schema), wire: &wire{latency: t.Case.RoundTrip}, gate: newGate(), meter: &meter{}}
+	w.queueOpened = make(chan commandQueue, 1)
+	w.handlerStarted = make(chan time.Time, 1)
 	cfg, err := pgxpool.ParseConfig(os.Getenv("DATABASE_URL"))
 	if err != nil {
 		return nil, err
@@ -78,7 +81,7 @@ func newWork(ctx context.Context) (*work, error) {
 	cfg.MaxConns = poolSize
 	cfg.ConnConfig.DialFunc = w.wire.wrap(cfg.ConnConfig.DialFunc)
 	cfg.ConnConfig.OnNotice = inbox.OnNotice
-	if t.Case.Kind == kindRiver {
+	if t.Case.Tuned {
 		tuneRiverPlans(cfg)
 	}
 	w.pool, err = pgxpool.NewWithConfig(ctx, cfg)
@@ -88,34 +91,45 @@ func newWork(ctx context.Context) (*work, error) {
 func (w *work) takeTurns(ctx context.Context) error {
 	output := json.NewEncoder(os.Stdout)
 	input := bufio.NewScanner(os.Stdin)
-	var sent traffic
+	var total summary
 	for round := 0; input.Scan(); round++ {
 		size := w.Case.Turn
 		if round < turns.WarmUp {
 			size = w.Case.WarmUp
 		}
 		before := w.wire.traffic()
-		perSecond, err := w.turn(ctx, size)
+		l, err := w.turn(ctx, size)
 		if err != nil {
 			return err
 		}
 		if round >= turns.WarmUp {
-			sent = sent.plus(w.wire.traffic().minus(before))
+			total.Sent = total.Sent.plus(w.wire.traffic().minus(before))
 		}
-		if err := output.Encode(perSecond); err != nil {
+		if err := output.Encode(l.perSecond(w.Middle)); err != nil {
 			return err
 		}
 	}
-	return output.Encode(sent)
+	if w.Case.DelaySamples > 0 {
+		delay, err := w.medianDelay(ctx)
+		if err != nil {
+			return err
+		}
+		total.Delay = delay
+	}
+	return output.Encode(total)
 }
 
-// turn releases the messages of one turn, waits until they are settled, and returns their rate.
-func (w *work) turn(ctx context.Context, size int) (perSecond float64, err error) {
+// turn releases the messages of one turn, and waits until they are settled.
+func (w *work) turn(ctx context.Context, size int) (lap, error) {
 	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
-	l, err := w.meter.time(ctx, size, w.gate.open)
-	if err != nil {
-		return 0, err
+	return w.meter.time(ctx, size, w.release)
+}
+
+func (w *work) release(ctx context.Context, messages int) error {
+	w.gate.open(messages)
+	if w.Broker != noBroker {
+		return nil
 	}
-	return l.perSecond(w.Middle), nil
+	return w.commitCommands(ctx, messages)
 }

@@ -62,7 +62,7 @@ func parseOptions(args []string) (options, error) {
 		})
 	}
 	list(&o.contests, "contests", "only these contests", contestNames())
-	list(&o.brokers, "brokers", "only these brokers", bothBrokers())
+	list(&o.brokers, "brokers", "only these brokers", append(bothBrokers(), noBroker))
 	list(&o.cases, "cases", "only these cases", caseNames())
 	flags.IntVar(&o.rounds, "rounds", 0, "turns per case; zero means the contest's own number")
 	flags.Float64Var(&o.scale, "scale", 1, "factor for the number of messages per turn, and of old records")

@@ -23,9 +23,12 @@ const (
 func measure(ctx context.Context, db *database, h heat) (result heatResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, heatTimeout)
 	defer cancel()
-	b, err := openBroker(h.broker)
-	if err != nil {
-		return result, err
+	var b broker
+	if h.broker != noBroker {
+		b, err = openBroker(h.broker)
+		if err != nil {
+			return result, err
+		}
 	}
 	var names []string
 	contenders := map[string]*contender{}
@@ -69,7 +72,7 @@ func measure(ctx context.Context, db *database, h heat) (result heatResult, err 
 // contender is the parent's side of one case: its schema, its queue and its process.
 type contender struct {
 	db     *database
-	broker broker
+	broker broker // nil if the process writes its own commands
 	task   task
 
 	messages int // that the process handles, including its warm-up
@@ -81,9 +84,9 @@ type contender struct {
 // prepare creates the schema and fills the queue. The caller must call close, even after an error.
 func (c *contender) prepare(ctx context.Context, h heat) (err error) {
 	workload := c.task.Case
-	c.messages = turns.WarmUp*workload.WarmUp + h.rounds*workload.Turn
+	c.messages = turns.WarmUp*workload.WarmUp + h.rounds*workload.Turn + workload.DelaySamples
 	c.task.Schema, err = c.db.prepare(ctx, workload)
-	if err != nil {
+	if err != nil || c.broker == nil {
 		return err
 	}
 	queue := "bench-" + strings.ToLower(rand.Text()[:10])
@@ -125,11 +128,13 @@ type usage struct {
 	WAL float64 `json:"wal_bytes_per_message"`
 	// Disk is the size of processed_messages and its index, divided by its rows.
 	Disk float64 `json:"disk_bytes_per_record"`
+	// DelayMillis is the median delay from a commit to its handler, or zero if it was not measured.
+	DelayMillis float64 `json:"median_delay_ms,omitempty"`
 }
 
 // finish stops the process, and checks that it has produced the expected rows.
 func (c *contender) finish(ctx context.Context) (usage, error) {
-	sent, err := c.process.stop()
+	total, err := c.process.stop()
 	if err != nil {
 		return usage{}, err
 	}
@@ -141,8 +146,13 @@ func (c *contender) finish(ctx context.Context) (usage, error) {
 	if err := c.db.audit(ctx, c.task.Schema, want); err != nil {
 		return usage{}, err
 	}
-	measured := float64(c.messages - turns.WarmUp*workload.WarmUp)
-	u := usage{Trips: float64(sent.Trips) / measured, Statements: float64(sent.Statements) / measured, WAL: float64(c.wal) / measured}
+	measured := float64(c.messages - turns.WarmUp*workload.WarmUp - workload.DelaySamples)
+	u := usage{
+		Trips:       float64(total.Sent.Trips) / measured,
+		Statements:  float64(total.Sent.Statements) / measured,
+		WAL:         float64(c.wal) / measured,
+		DelayMillis: total.Delay.Seconds() * 1000,
+	}
 	if workload.keepsRecords() {
 		u.Disk, err = c.db.recordSize(ctx, c.task.Schema, want.records)
 	}

@@ -16,7 +16,8 @@ type meter struct {
 
 // lap is the progress of one turn.
 type lap struct {
-	size int
+	size     int
+	released time.Time // when the messages became available
 	// The marks are set when none, a tenth, nine tenths and all of the messages are settled.
 	start, early, late, end mark
 }
@@ -27,13 +28,16 @@ type mark struct {
 }
 
 // time calls release, and waits until size messages are settled.
-func (m *meter) time(ctx context.Context, size int, release func(messages int)) (lap, error) {
+func (m *meter) time(ctx context.Context, size int, release func(ctx context.Context, messages int) error) (lap, error) {
 	done := make(chan struct{})
 	m.mu.Lock()
 	m.lap = lap{size: size, start: mark{at: time.Now()}}
 	m.done = done
 	m.mu.Unlock()
-	release(size)
+	if err := release(ctx, size); err != nil {
+		return lap{}, err
+	}
+	released := time.Now()
 	select {
 	case <-done:
 	case <-ctx.Done():
@@ -43,6 +47,7 @@ func (m *meter) time(ctx context.Context, size int, release func(messages int)) 
 	if m.lap.end.settled != size {
 		return lap{}, fmt.Errorf("%d of %d messages were settled: %w", m.lap.end.settled, size, context.Cause(ctx))
 	}
+	m.lap.released = released
 	return m.lap, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 )
 
 // childVariable is the environment variable that passes a task to a child process.
@@ -28,8 +29,14 @@ type task struct {
 	Profiles string
 }
 
+// summary is what a child process reports after its turns.
+type summary struct {
+	Sent  traffic       // during the turns after the warm-up
+	Delay time.Duration // see benchCase.DelaySamples
+}
+
 // process is a child that runs one case, so that no two cases share a heap or a scheduler. For each line
-// of input, it takes a turn and prints its rate. At the end of its input, it prints its traffic and exits.
+// of input, it takes a turn and prints its rate. At the end of its input, it prints its summary and exits.
 type process struct {
 	cmd      *exec.Cmd
 	input    io.WriteCloser
@@ -81,13 +88,13 @@ func (p *process) read(response any) error {
 	return nil
 }
 
-// stop ends the process normally, and returns what it has sent during its turns after the warm-up.
-func (p *process) stop() (sent traffic, err error) {
+// stop ends the process normally.
+func (p *process) stop() (s summary, err error) {
 	_ = p.input.Close()
-	if err := p.read(&sent); err != nil {
-		return sent, err
+	if err := p.read(&s); err != nil {
+		return s, err
 	}
-	return sent, p.wait()
+	return s, p.wait()
 }
 
 func (p *process) wait() error {

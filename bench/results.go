@@ -57,6 +57,9 @@ func (r heatResult) text() string {
 	for _, c := range r.Cases {
 		fmt.Fprintf(&b, "  %-22s %14s msg/s  %6.3f trips  %6.3f statements  %5.0f bytes of WAL  %4.0f bytes on disk\n",
 			c.Name, c.rate(), c.Trips, c.Statements, c.WAL, c.Disk)
+		if c.DelayMillis > 0 {
+			fmt.Fprintf(&b, "  %-22s %14s from commit to handler\n", "", c.delay())
+		}
 	}
 	for _, q := range r.Ratios {
 		fmt.Fprintf(&b, "  %-42s %v%s\n", q.Name, q.Ratio, q.verdict())
@@ -69,6 +72,8 @@ func (c caseResult) rate() string {
 	margin := (c.PerSecond.High - c.PerSecond.Low) / 2 / c.PerSecond.Value
 	return fmt.Sprintf("%s ±%.0f%%", roughly(c.PerSecond.Value), 100*margin)
 }
+
+func (c caseResult) delay() string { return fmt.Sprintf("%.1f ms", c.DelayMillis) }
 
 func roughly(value float64) string {
 	unit := 1

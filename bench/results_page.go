@@ -88,6 +88,8 @@ func renderContest(c contest, results []heatResult) string {
 		cases = rateTable(results)
 	case storageDetails:
 		cases = storageTable(results)
+	case delayDetails:
+		cases = delayTable(results)
 	}
 	return ratios.markdown("Ratio") + cases.markdown("Case") + "\n" + renderConditions(results) + "\n\n"
 }
@@ -103,6 +105,16 @@ func rateTable(results []heatResult) (t table) {
 		for _, c := range r.Cases {
 			t.set(c.Name, "Round trips per message", fmt.Sprintf("%.2f", c.Trips))
 			t.set(c.Name, "Statements per message", fmt.Sprintf("%.2f", c.Statements))
+		}
+	}
+	return t
+}
+
+func delayTable(results []heatResult) (t table) {
+	for _, r := range results {
+		for _, c := range r.Cases {
+			t.set(c.Name, "Commands/s", c.rate())
+			t.set(c.Name, "Median delay", c.delay())
 		}
 	}
 	return t

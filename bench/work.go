@@ -13,7 +13,17 @@ import (
 )
 
 // consume runs the consumer of the case until ctx is canceled.
-func (w *work) consume(ctx context.Context, b broker) error {
+func (w *work) consume(ctx context.Context) error {
+	switch w.Case.Kind {
+	case kindLocal:
+		return w.runLocal(ctx)
+	case kindRiverQueue:
+		return w.runRiverQueue(ctx)
+	}
+	b, err := openBroker(w.Broker)
+	if err != nil {
+		return err
+	}
 	switch w.Case.Kind {
 	case kindRunner:
 		return w.runRunner(ctx, b)

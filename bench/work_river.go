@@ -36,43 +36,57 @@ func tuneRiverPlans(cfg *pgxpool.Config) {
 // runRiver inserts a unique job for each delivery. The worker completes the job in the transaction
 // of its effect, which makes that effect happen exactly once.
 func (w *work) runRiver(ctx context.Context, b broker) error {
-	driver := riverpgxv5.New(w.pool)
-	migrator, err := rivermigrate.New(driver, &rivermigrate.Config{Schema: w.Schema, Logger: quiet()})
-	if err != nil {
-		return err
-	}
-	if _, err := migrator.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
-		return err
-	}
-	// With its default intervals, River fetches jobs only ten times a second.
-	cfg := &river.Config{Schema: w.Schema, Workers: river.NewWorkers(), Logger: quiet(),
-		FetchCooldown: 2 * time.Millisecond, FetchPollInterval: 20 * time.Millisecond}
-	queue := river.QueueConfig{MaxWorkers: 200}
-	cfg.Queues = map[string]river.QueueConfig{river.QueueDefault: queue}
-	h := newHandoff(w, 3*queue.MaxWorkers)
-	river.AddWorker(cfg.Workers, river.WorkFunc(func(ctx context.Context, job *river.Job[riverJob]) error {
-		if err := w.workRiverJob(ctx, job); err != nil {
+	const maxWorkers = 200
+	h := newHandoff(w, 3*maxWorkers)
+	workers := river.NewWorkers()
+	river.AddWorker(workers, river.WorkFunc(func(ctx context.Context, job *river.Job[riverJob]) error {
+		if err := completeRiverJob(ctx, w, job, order(job.Args)); err != nil {
 			return err
 		}
 		h.committed()
 		return nil
 	}))
-	client, err := river.NewClient(driver, cfg)
+	client, err := w.startRiver(ctx, workers, maxWorkers)
 	if err != nil {
 		return err
 	}
-	if err := client.Start(ctx); err != nil {
-		return err
-	}
 	err = h.run(ctx, b, func(ctx context.Context, batch []order) error { return insertRiverJobs(ctx, client, batch) })
-	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
-	defer cancel()
-	return errors.Join(err, client.Stop(stopping))
+	return errors.Join(err, stopRiver(ctx, client))
 }
 
-func (w *work) workRiverJob(ctx context.Context, job *river.Job[riverJob]) error {
+// startRiver creates River's tables, and starts a client. The caller must pass it to stopRiver.
+func (w *work) startRiver(ctx context.Context, workers *river.Workers, maxWorkers int) (*river.Client[pgx.Tx], error) {
+	driver := riverpgxv5.New(w.pool)
+	migrator, err := rivermigrate.New(driver, &rivermigrate.Config{Schema: w.Schema, Logger: quiet()})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := migrator.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
+		return nil, err
+	}
+	cfg := &river.Config{Schema: w.Schema, Workers: workers, Logger: quiet()}
+	cfg.Queues = map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: maxWorkers}}
+	if w.Case.Tuned { // with its default intervals, River fetches jobs only ten times a second
+		cfg.FetchCooldown = 2 * time.Millisecond
+		cfg.FetchPollInterval = 20 * time.Millisecond
+	}
+	client, err := river.NewClient(driver, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return client, client.Start(ctx)
+}
+
+func stopRiver(ctx context.Context, client *river.Client[pgx.Tx]) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
+	return client.Stop(ctx)
+}
+
+// completeRiverJob applies o and completes its job in one transaction.
+func completeRiverJob[T river.JobArgs](ctx context.Context, w *work, job *river.Job[T], o order) error {
 	return pgx.BeginFunc(ctx, w.pool, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, w.sql.update, job.Args.Account, job.Args.Amount); err != nil {
+		if _, err := tx.Exec(ctx, w.sql.update, o.Account, o.Amount); err != nil {
 			return err
 		}
 		_, err := river.JobCompleteTx[*riverpgxv5.Driver](ctx, tx, job)
