@@ -22,7 +22,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
-// Guarantee: C13.
+// Guarantee: C13, C14.
 func TestIncidents(t *testing.T) {
 	for name, incident := range map[string]func(*shop){
 		"Restart":                     restart,
