@@ -219,7 +219,7 @@ func TestOutOfRange(t *testing.T) {
 				if !errors.Is(err, kafka.ErrOffsetOutOfRange) || errors.Is(err, consumer.ErrOutage) {
 					t.Errorf("errors.Is does not tell: %v", err)
 				}
-				wantText(t, err, topic.Name+"/0", "has committed the offset 3", "holds 0 to 1", "deleted and created again", "Config.OutOfRange")
+				wantText(t, err, topic.Name+"/0", "has committed the offset 3", "holds 0 to 1", "deleted and created again", "Config.OutOfRange to OutOfRangeFirst")
 				return
 			}
 			if c.policy == kafka.OutOfRangeLast {
