@@ -147,3 +147,16 @@ func TestRouteOfAnIdleAppStaysInThePool(t *testing.T) {
 	take(t, extended(t, pool, 0, billing, billing, billing, pay), pay)
 	require.EqualValues(t, 1, pool.Stat().AcquiredConns())
 }
+
+func TestIdleRoutesDoNotKeepABusyOneOutOfTheExtension(t *testing.T) {
+	t.Parallel()
+	pool := newPool(t, 6, nil)
+	budget := extended(t, pool, pgtx.MaxReserved, pay)
+	for i := range 10 {
+		budget.AddRoute(fmt.Sprint(i))
+	}
+	fill(t, pool)
+	for range pgtx.MaxReserved {
+		take(t, budget, pay)
+	}
+}

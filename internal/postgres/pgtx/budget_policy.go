@@ -6,8 +6,8 @@ package pgtx
 //  2. In a small pool, that would leave a busy part less than half. Until half is in use, it therefore
 //     leaves slots only to idle consumers, because routes and publishers have rule 3.
 //  3. The routes share one fallback connection in the extension, and the publishers another.
-//  4. The program's own queries can take all of the main pool, so the slots of idle parts are kept in the
-//     extension, and the rest of it is preferred once the main pool is half busy.
+//  4. The program's own queries can take all of the main pool, so the slots of idle consumers and publishers
+//     are kept in the extension, and the rest of it is preferred once the main pool is half busy.
 
 // MaxReserved is the largest number of slots that a Budget keeps free for idle parts. That many
 // parts can hang before the others have to wait for them.
@@ -23,6 +23,7 @@ func (b *Budget) sourceFor(kind Kind, held int) *source {
 	hasFallback := b.usable(fallback) > 0
 	free := b.main.free() + b.usable(extension)
 	reserved := b.reservedFrom(held, hasFallback)
+	reservedInExtension := min(reserved, b.parts.idle(Consumer)+b.parts.idle(Publisher))
 	switch {
 	case free <= reserved && hasFallback && b.needsFallback(kind, held):
 		return fallback
@@ -30,7 +31,7 @@ func (b *Budget) sourceFor(kind Kind, held int) *source {
 		return &b.overflow
 	case free <= reserved:
 		return nil
-	case b.main.free() == 0, b.usable(extension) > reserved && b.halfBusy():
+	case b.main.free() == 0, b.usable(extension) > reservedInExtension && b.halfBusy():
 		return extension
 	case kind == Publisher:
 		return b.mainOrFallback(held)
