@@ -1,11 +1,15 @@
 package pgtx_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -158,5 +162,34 @@ func TestIdleRoutesDoNotKeepABusyOneOutOfTheExtension(t *testing.T) {
 	fill(t, pool)
 	for range pgtx.MaxReserved {
 		take(t, budget, pay)
+	}
+}
+
+func TestCallerKeepsItsPlaceInThePoolAfterARejection(t *testing.T) {
+	t.Parallel()
+	for name, acquire := range map[string]func(context.Context, *pgxpool.Pool) error{
+		"a statement": func(ctx context.Context, pool *pgxpool.Pool) error {
+			_, err := pgtx.Acquire(ctx, pool)
+			return err
+		},
+		"a publisher": func(ctx context.Context, pool *pgxpool.Pool) error {
+			_, _, err := pgtx.BudgetOf(pool).Acquire(ctx, events)
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var connects atomic.Int32
+			pool := newPool(t, 2, func(context.Context, *pgx.Conn) error {
+				if connects.Add(1) > 2 {
+					return errors.New("too many connections")
+				}
+				return nil
+			})
+			extended(t, pool, 0, events)
+			fill(t, pool)
+			require.ErrorIs(t, acquire(within(t, 2*time.Second), pool), context.DeadlineExceeded)
+			require.LessOrEqual(t, int(connects.Load()), 3, "a caller that tries the extension again goes to the end of the pool's queue")
+		})
 	}
 }
