@@ -32,7 +32,7 @@ func (p pass) sweepStepUses(ctx context.Context) error {
 	})
 	// If row-level security hid a step, its row would look unneeded.
 	seesSteps := catalog.Can("select", stepsTable) && !catalog.Filtered(stepsTable)
-	if !seesSteps || !catalog.Allows(pgtx.Grants{"step_uses": "select, delete"}) {
+	if !seesSteps || !catalog.Allows(pgtx.CleanStepUsesGrants) {
 		return err
 	}
 	sql := steprow.SQL{Schema: p.schema}
