@@ -45,9 +45,11 @@ func TestStoredNoteOfUnreachedOffsets(t *testing.T) {
 	t.Parallel()
 	const suffix = "; no worker had reached offsets 12 to 19"
 	stopped := Assignment{Committed: 10, Stopped: true, Reached: 12}
-	require.Equal(t, suffix, unreachedNote(stopped, Record{Offset: 5}, 20))
-	require.Empty(t, unreachedNote(Assignment{Committed: 10}, Record{Offset: 5}, 20), "after a crash")
-	require.Empty(t, unreachedNote(stopped, Record{RewindFrom: OpenEnd}, 20), "after a gap")
+	require.Equal(t, suffix, unreachedNote(stopped, Record{Offset: 5}, 20, false))
+	require.Empty(t, unreachedNote(stopped, Record{Offset: 5}, 20, true), "after a known loss")
+	require.Equal(t, suffix, unreachedNote(Assignment{Committed: 12, Drained: true}, Record{Offset: 5}, 20, true))
+	require.Empty(t, unreachedNote(Assignment{Committed: 10}, Record{Offset: 5}, 20, false), "after a crash")
+	require.Empty(t, unreachedNote(stopped, Record{RewindFrom: OpenEnd}, 20, false), "after a gap")
 
 	record := Record{State: Started, RewindFrom: 20, Note: "offsets 5 to 19 are read again" + suffix}
 	offsets, _ := record.unreached()
