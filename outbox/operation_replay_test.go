@@ -13,7 +13,7 @@ import (
 func TestEventsOfAReplayedMessageKeepItsTimeUnlessTheyAreDueAfterTheRestore(t *testing.T) {
 	t.Parallel()
 	now := time.Now().Truncate(time.Second).Add(time.Millisecond)
-	cause := replay.Message{Time: now.Add(-time.Minute), Until: now}
+	cause := replay.Message{Time: now.Add(-time.Minute), Until: now, Timer: true}
 	forwarded := consumer.Headers{{Key: replay.Header, Value: []byte("true")}}
 	events := withContextHeaders(replay.With(t.Context(), cause), []Event{
 		{Headers: forwarded},

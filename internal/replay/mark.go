@@ -8,13 +8,14 @@ import (
 // Header marks an event that may have been published before a restore, with the same ID and perhaps
 // another body. The name and the values are stored data.
 //
-// A value begins with Message.Time in RFC 3339, or with "true" if that is unknown. The words "until=TIME"
-// and "calendar" may follow, for the other fields.
+// A value begins with Message.Time in RFC 3339, or with "true" if that is unknown. The words "until=TIME",
+// "timer" and "calendar" may follow, for the other fields.
 const Header = "ackafter-replay"
 
 const (
 	unknownTime  = "true"
 	untilPrefix  = "until="
+	timerWord    = "timer"
 	calendarWord = "calendar"
 )
 
@@ -27,7 +28,9 @@ type Message struct {
 	Time time.Time
 	// Until is a time at which the lost database was no longer in use.
 	Until time.Time
-	// Calendar reports that the message is, or was written by, a timer that was set to a time of day.
+	// Timer reports that the message is, or was written by, a timer that a replayed message has set.
+	Timer bool
+	// Calendar reports that this timer was set to a time of day.
 	Calendar bool
 }
 
@@ -38,6 +41,8 @@ func ParseMark(value string, now time.Time) Message {
 		text, isUntil := strings.CutPrefix(word, untilPrefix)
 		t, err := time.Parse(time.RFC3339Nano, text)
 		switch {
+		case word == timerWord:
+			m.Timer = true
 		case word == calendarWord:
 			m.Calendar = true
 		case err != nil:
@@ -57,6 +62,9 @@ func (m Message) Mark() string {
 		value = m.Time.UTC().Format(time.RFC3339Nano)
 	}
 	value += " " + untilPrefix + m.Until.UTC().Format(time.RFC3339Nano)
+	if m.Timer {
+		value += " " + timerWord
+	}
 	if m.Calendar {
 		value += " " + calendarWord
 	}
@@ -71,6 +79,7 @@ func (m Message) Merge(other Message) Message {
 	if other.Until.After(m.Until) {
 		m.Until = other.Until
 	}
+	m.Timer = m.Timer && other.Timer
 	m.Calendar = m.Calendar && other.Calendar
 	return m
 }
@@ -79,17 +88,18 @@ func (m Message) Merge(other Message) Message {
 // have run before the restore. An event that is due at once keeps the time of m. A timer adds its delay, so
 // a chain of timers passes Until, and is then new.
 //
-// A timer for a whole second was probably set by the calendar, as in "at the next midnight". Its first
-// copy may have had no delay at all, so its delay counts only if the timer before it was of that kind.
+// The delay of the first timer does not count, because its lost copy may have had a shorter one, as with
+// jitter. The same holds for the first that is due at a whole second, as in "at the next midnight".
 func (m Message) Successor(due, now time.Time) (next Message, replayed bool) {
 	if !due.After(now) {
 		return m, true
 	}
-	next = Message{Time: m.Time, Until: m.Until, Calendar: due.Nanosecond() == 0}
+	next = Message{Time: m.Time, Until: m.Until, Timer: true, Calendar: due.Nanosecond() == 0}
 	if m.Time.IsZero() {
 		next.Time = m.Until.Add(-longestLoss)
 	}
-	if next.Calendar && !m.Calendar {
+	firstByCalendar := next.Calendar && !m.Calendar
+	if !m.Timer || firstByCalendar {
 		return next, true
 	}
 	next.Time = next.Time.Add(due.Sub(now))

@@ -24,11 +24,11 @@ func TestMarkedTimersOfAChain(t *testing.T) {
 		next   func(now time.Time) time.Time
 		marked int
 	}{
-		"every six minutes":     {sent, after(6 * time.Minute), 3},
-		"monthly":               {sent, after(720 * time.Hour), 0},
+		"every six minutes":     {sent, after(6 * time.Minute), 4},
+		"monthly":               {sent, after(720 * time.Hour), 1},
 		"at midnight":           {sent, midnight, 1}, // the lost copy of the first has run
-		"weekly, of any age":    {time.Time{}, after(168 * time.Hour), 4},
-		"sent by a clock ahead": {restored.Add(time.Hour), after(time.Second), 0},
+		"weekly, of any age":    {time.Time{}, after(168 * time.Hour), 5},
+		"sent by a clock ahead": {restored.Add(time.Hour), after(time.Second), 1},
 	} {
 		m, now := Message{Time: c.sent, Until: restored}, restored
 		marked := 0
@@ -48,14 +48,22 @@ func TestMarkedTimersOfAChain(t *testing.T) {
 	}
 }
 
+// The lost copy drew a delay of a minute and has run. This one draws an hour.
+func TestFirstTimerIsMarkedWhateverItsDelay(t *testing.T) {
+	t.Parallel()
+	timer, replayed := Message{Time: sent, Until: restored}.Successor(restored.Add(time.Hour), restored)
+	require.True(t, replayed)
+	require.Equal(t, sent, timer.Time)
+}
+
 func TestStoredMarks(t *testing.T) {
 	t.Parallel()
 	now := restored.Add(time.Hour)
 	for value, want := range map[string]Message{
 		"true":                           {Until: now},
 		"2026-03-01T23:50:00.000000001Z": {Time: sent, Until: now},
-		"true until=2026-03-02T00:10:00.000000001Z":                                    {Until: restored},
-		"2026-03-01T23:50:00.000000001Z until=2026-03-02T00:10:00.000000001Z calendar": {Time: sent, Until: restored, Calendar: true},
+		"true until=2026-03-02T00:10:00.000000001Z":                                          {Until: restored},
+		"2026-03-01T23:50:00.000000001Z until=2026-03-02T00:10:00.000000001Z timer calendar": {Time: sent, Until: restored, Timer: true, Calendar: true},
 		"yesterday until=soon": {Until: now},
 	} {
 		require.Equal(t, want, ParseMark(value, now), value)
