@@ -37,9 +37,14 @@ func problem(err error, stored Answer) Problem {
 		detail = ErrUnavailable.Error()
 	}
 	return Problem{
-		Type: problemTypePrefix + kind, Title: http.StatusText(status), Status: status,
-		Detail: strings.TrimPrefix(detail, "idempotency: "), Err: err,
-		OriginalStatus: stored.Status, ResourceType: stored.ResourceType, ResourceID: stored.ResourceID,
+		Type:           problemTypePrefix + kind,
+		Title:          http.StatusText(status),
+		Status:         status,
+		Detail:         strings.TrimPrefix(detail, "idempotency: "),
+		Err:            err,
+		OriginalStatus: stored.Status,
+		ResourceType:   stored.ResourceType,
+		ResourceID:     stored.ResourceID,
 	}
 }
 

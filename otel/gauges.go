@@ -33,20 +33,29 @@ const failedMessages = "failed_messages"
 // primary key to the head of each queue, so their cost does not grow with the backlog.
 func tableGauges() []*gauge {
 	return []*gauge{{
-		name: "ackafter.set_aside.messages", unit: "{message}", description: "Messages and events in failed_messages.",
-		table: failedMessages, keys: []attribute.Key{keySubscriber, keyReason, keyState},
+		name:        "ackafter.set_aside.messages",
+		unit:        "{message}",
+		description: "Messages and events in failed_messages.",
+		table:       failedMessages,
+		keys:        []attribute.Key{keySubscriber, keyReason, keyState},
 		query: `select array[subscriber_id, reason, state], count(*)::float8
 from (select subscriber_id, reason, case when reason in ('behind', 'waiting') then 'waiting'
 	when next_attempt_at is null then 'for_good' else 'retrying' end as state from %[1]s) as f
 group by subscriber_id, reason, state`,
 	}, {
-		name: "ackafter.set_aside.due.age", unit: "s", description: "How long the oldest retry that is due has waited for a worker.",
-		table: failedMessages, keys: []attribute.Key{keySubscriber},
+		name:        "ackafter.set_aside.due.age",
+		unit:        "s",
+		description: "How long the oldest retry that is due has waited for a worker.",
+		table:       failedMessages,
+		keys:        []attribute.Key{keySubscriber},
 		query: `select array[subscriber_id], date_part('epoch', now() - min(next_attempt_at)) from %[1]s
 where next_attempt_at <= now() and reason <> 'behind' group by subscriber_id`,
 	}, {
-		name: "ackafter.outbox.age", unit: "s", description: "Age of the oldest event that is waiting or being retried.",
-		table: "outbox", keys: []attribute.Key{keyOutbox},
+		name:        "ackafter.outbox.age",
+		unit:        "s",
+		description: "Age of the oldest event that is waiting or being retried.",
+		table:       "outbox",
+		keys:        []attribute.Key{keyOutbox},
 		query: `with recursive head as (
 	(select shard, destination, created_at from %[1]s order by shard, destination, seq limit 1)
 	union all
@@ -59,8 +68,11 @@ select array[destination], date_part('epoch', now() - min(created_at)) from (sel
 		and (next_attempt_at is not null or reason = 'behind')) as unpublished
 group by destination`,
 	}, {
-		name: "ackafter.webhook.age", unit: "s", description: "Age of the oldest webhook that waits for a worker.",
-		table: "webhook_deliveries", keys: []attribute.Key{keySource},
+		name:        "ackafter.webhook.age",
+		unit:        "s",
+		description: "Age of the oldest webhook that waits for a worker.",
+		table:       "webhook_deliveries",
+		keys:        []attribute.Key{keySource},
 		query: `with recursive head as (
 	(select source, received_at from %[1]s order by source, seq limit 1)
 	union all

@@ -35,14 +35,20 @@ func NewObserver(cfg Config) (operation.Observer, error) {
 		errs = append(errs, err)
 		return activityKind{h, key}
 	}
-	o := &observer{cfg: cfg, tracer: cfg.TracerProvider.Tracer(scope), sent: sent, deleted: deleted, kinds: map[operation.Kind]activityKind{
-		operation.KindRequest:   kind("request", keyRequest, "Duration of an idempotent request."),
-		operation.KindPublish:   kind("publish", keyOutbox, "Duration of publishing a batch of events."),
-		operation.KindStep:      kind("step", keyScope, "Duration of steps.Do."),
-		operation.KindUndo:      kind("undo", keyScope, "Duration of steps.Undo."),
-		operation.KindWebhook:   kind("webhook", keySource, "Duration of receiving a webhook."),
-		operation.KindRetention: kind("retention", keyTable, "Duration of a cleaner's pass over a table."),
-	}}
+	o := &observer{
+		cfg:     cfg,
+		tracer:  cfg.TracerProvider.Tracer(scope),
+		sent:    sent,
+		deleted: deleted,
+		kinds: map[operation.Kind]activityKind{
+			operation.KindRequest:   kind("request", keyRequest, "Duration of an idempotent request."),
+			operation.KindPublish:   kind("publish", keyOutbox, "Duration of publishing a batch of events."),
+			operation.KindStep:      kind("step", keyScope, "Duration of steps.Do."),
+			operation.KindUndo:      kind("undo", keyScope, "Duration of steps.Undo."),
+			operation.KindWebhook:   kind("webhook", keySource, "Duration of receiving a webhook."),
+			operation.KindRetention: kind("retention", keyTable, "Duration of a cleaner's pass over a table."),
+		},
+	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("otel: %w", err)
 	}

@@ -39,8 +39,9 @@ type health struct {
 
 func newHealth(c Config) *health {
 	return &health{
-		lifecycle: service.NewLifecycle(consumer.Starting, consumer.Running, consumer.Draining, consumer.Stopped),
-		log:       c.Logger, abandonTimeout: c.AbandonTimeout,
+		lifecycle:      service.NewLifecycle(consumer.Starting, consumer.Running, consumer.Draining, consumer.Stopped),
+		log:            c.Logger,
+		abandonTimeout: c.AbandonTimeout,
 	}
 }
 

@@ -86,7 +86,9 @@ func failureChart(period chartRange, buckets []operator.Bucket, subscriber strin
 	var bars []bar
 	for _, b := range buckets {
 		bars = append(bars, bar{
-			start: b.Start, total: float64(b.Messages), part: float64(b.ForGood),
+			start: b.Start,
+			total: float64(b.Messages),
+			part:  float64(b.ForGood),
 			Title: fmt.Sprintf("%s: %s set aside, %s requiring action", operator.Time(b.Start), status.Number(b.Messages), status.Number(b.ForGood)),
 			Link:  link("./", nil, "subscriber", subscriber, "since", operator.Time(b.Start), "before", operator.Time(b.End)),
 		})
@@ -104,8 +106,12 @@ func newActivityCharts(period chartRange, intervals []status.Interval) *activity
 	var throughput, lag []bar
 	for _, in := range intervals {
 		at := operator.Time(in.Start)
-		throughput = append(throughput, bar{start: in.Start, total: in.Handled + in.Failed, part: in.Failed,
-			Title: fmt.Sprintf("%s: %s handled, %s failed", at, status.Rate(in.Handled), status.Rate(in.Failed))})
+		throughput = append(throughput, bar{
+			start: in.Start,
+			total: in.Handled + in.Failed,
+			part:  in.Failed,
+			Title: fmt.Sprintf("%s: %s handled, %s failed", at, status.Rate(in.Handled), status.Rate(in.Failed)),
+		})
 		lag = append(lag, bar{start: in.Start, total: in.Lag, Title: fmt.Sprintf("%s: %s waiting", at, status.Number(int64(in.Lag)))})
 	}
 	return &activityCharts{period.Name, newChart("Messages per second", period, throughput), newChart("Messages waiting at the broker", period, lag)}

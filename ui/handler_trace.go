@@ -19,10 +19,14 @@ func (h *Handler) trace(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (h *Handler) renderTrace(w http.ResponseWriter, r *http.Request, query string, found operator.Trace) error {
-	p := page{Template: "trace", Title: query, Data: struct {
-		operator.Trace
-		None string
-	}{found, operator.NotTraced}}
+	p := page{
+		Template: "trace",
+		Title:    query,
+		Data: struct {
+			operator.Trace
+			None string
+		}{found, operator.NotTraced},
+	}
 	if len(found.Operations) == 0 {
 		p.Status = http.StatusNotFound
 	}

@@ -42,10 +42,15 @@ func (h *Handler) workers(w http.ResponseWriter, r *http.Request) error {
 	if only != "" && len(lists) == 0 {
 		return unknownSubscriber()
 	}
-	return h.render(w, r, page{Template: "workers", Title: "Workers", Tab: "workers", Data: struct {
-		Status *status.Status
-		Lists  []workerList
-	}{s, lists}})
+	return h.render(w, r, page{
+		Template: "workers",
+		Title:    "Workers",
+		Tab:      "workers",
+		Data: struct {
+			Status *status.Status
+			Lists  []workerList
+		}{s, lists},
+	})
 }
 
 func unknownSubscriber() error {
@@ -69,19 +74,22 @@ func (h *Handler) controlForm(w http.ResponseWriter, r *http.Request) error {
 
 // control returns the route for one of the actions of controlForm.
 func (h *Handler) control(action string) route {
-	return route{get: h.controlForm, post: func(w http.ResponseWriter, r *http.Request) error {
-		target := workers.Target{Subscriber: r.URL.Query().Get("subscriber"), Topic: strings.TrimSpace(r.FormValue("topic"))}
-		if err := h.applyControl(r, action, target); err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(r.Context(), confirmTimeout)
-		defer cancel()
-		responses, _ := h.workerControl.Wait(ctx, target) // the next page shows which workers have obeyed
-		if len(responses) == 0 {
-			return redirect(w, "workers")
-		}
-		return redirect(w, link("workers", nil, "subscriber", target.Subscriber))
-	}}
+	return route{
+		get: h.controlForm,
+		post: func(w http.ResponseWriter, r *http.Request) error {
+			target := workers.Target{Subscriber: r.URL.Query().Get("subscriber"), Topic: strings.TrimSpace(r.FormValue("topic"))}
+			if err := h.applyControl(r, action, target); err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(r.Context(), confirmTimeout)
+			defer cancel()
+			responses, _ := h.workerControl.Wait(ctx, target) // the next page shows which workers have obeyed
+			if len(responses) == 0 {
+				return redirect(w, "workers")
+			}
+			return redirect(w, link("workers", nil, "subscriber", target.Subscriber))
+		},
+	}
 }
 
 func (h *Handler) applyControl(r *http.Request, action string, target workers.Target) error {

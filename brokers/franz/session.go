@@ -41,9 +41,15 @@ type session struct {
 
 func newSession(s *settings, streams *push.Source, h *health, starts *startResolver) *session {
 	return &session{
-		settings: s, streams: streams, health: h, starts: starts, ready: make(chan struct{}),
+		settings:   s,
+		streams:    streams,
+		health:     h,
+		starts:     starts,
+		ready:      make(chan struct{}),
 		fetchSize:  &fetchSize{total: s.fetchBytes, perPartition: s.partitionFetchBytes},
-		commitSoon: make(chan struct{}, 1), partitions: map[partitionID]*partition{}, finishPoll: func() {},
+		commitSoon: make(chan struct{}, 1),
+		partitions: map[partitionID]*partition{},
+		finishPoll: func() {},
 	}
 }
 

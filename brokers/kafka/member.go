@@ -87,7 +87,9 @@ func (m *member) sendJoin(ctx context.Context, subscription []byte) (*joingroup.
 		defer cancel()
 	}
 	resp, _, err := m.sendToCoordinator(ctx, &joingroup.Request{
-		GroupID: m.config.Group, MemberID: m.id, ProtocolType: "consumer",
+		GroupID:            m.config.Group,
+		MemberID:           m.id,
+		ProtocolType:       "consumer",
 		SessionTimeoutMS:   int32(m.config.SessionTimeout.Milliseconds()),
 		RebalanceTimeoutMS: int32(m.config.RebalanceTimeout.Milliseconds()),
 		// These are kafka-go's default protocols. Only the leader's algorithm matters.

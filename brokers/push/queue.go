@@ -43,8 +43,12 @@ type queue struct {
 
 func newQueue(name string, stopping <-chan struct{}) *queue {
 	return &queue{
-		name: name, stopping: stopping, taken: map[*consumer.Message]*item{},
-		adding: make(chan struct{}, 1), notEmpty: make(chan struct{}, 1), notFull: make(chan struct{}, 1),
+		name:     name,
+		stopping: stopping,
+		taken:    map[*consumer.Message]*item{},
+		adding:   make(chan struct{}, 1),
+		notEmpty: make(chan struct{}, 1),
+		notFull:  make(chan struct{}, 1),
 	}
 }
 

@@ -79,9 +79,17 @@ func deadLetterPublishing(f consumer.Failure) (amqp.Publishing, error) {
 
 func publishingFromDelivery(d *amqp.Delivery) amqp.Publishing {
 	p := amqp.Publishing{
-		Headers: amqp.Table{}, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, Priority: d.Priority,
-		CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo, MessageId: d.MessageId, Timestamp: d.Timestamp,
-		Type: d.Type, AppId: d.AppId, Body: d.Body,
+		Headers:         amqp.Table{},
+		ContentType:     d.ContentType,
+		ContentEncoding: d.ContentEncoding,
+		Priority:        d.Priority,
+		CorrelationId:   d.CorrelationId,
+		ReplyTo:         d.ReplyTo,
+		MessageId:       d.MessageId,
+		Timestamp:       d.Timestamp,
+		Type:            d.Type,
+		AppId:           d.AppId,
+		Body:            d.Body,
 	}
 	maps.Copy(p.Headers, d.Headers)
 	if d.Expiration != "" {

@@ -54,7 +54,8 @@ func undoOrphans(ctx context.Context, c *invocation, minAge time.Duration) error
 		return recordAction(ctx, c, "undo", fmt.Sprintf("step %q of %q in scope %q: compensation due", o.Step, o.ScopeID, o.ScopeName))
 	})
 	r := operator.Report{
-		Title: "Canceled calls", None: "No call was canceled. Calls younger than --older-than are skipped.",
+		Title: "Canceled calls",
+		None:  "No call was canceled. Calls younger than --older-than are skipped.",
 		Advice: "Nothing is compensated yet. The application's next Store.UndoOrphans sends these compensations. " +
 			"Otherwise send each with its key, and then run `ackafter steps resolve --no-effect`.",
 		Columns: []string{"id", "scope", "step", "result", "compensation_key"},

@@ -62,12 +62,15 @@ func (sc *scenario) stableCalls(m *consumer.Message) []string {
 // rollBack handles m, and stops the worker before it commits.
 func (r *run) rollBack(m *consumer.Message) {
 	pause := sandbox.NewPause()
-	w := r.start(workerOptions{single: true, source: newSource(m),
+	w := r.start(workerOptions{
+		single: true,
+		source: newSource(m),
 		config: func(c *consumer.Config[pgx.Tx]) { c.DrainTimeout = sandbox.PollInterval },
 		hooks: hooks{handled: func(ctx context.Context, _ *invocation, _ pgx.Tx, _ error) error {
 			pause.Hold(ctx.Done())
 			return cmp.Or(ctx.Err(), errFault)
-		}}})
+		}},
+	})
 	pause.Await(w.settled)
 	w.stop()
 }

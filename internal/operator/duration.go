@@ -88,7 +88,12 @@ func (t term) ambiguous(previous, next time.Duration) bool {
 func (t term) duration() (time.Duration, bool) {
 	base := min(t.unit, time.Hour)
 	symbol := map[time.Duration]string{
-		time.Nanosecond: "ns", time.Microsecond: "us", time.Millisecond: "ms", time.Second: "s", time.Minute: "m", time.Hour: "h",
+		time.Nanosecond:  "ns",
+		time.Microsecond: "us",
+		time.Millisecond: "ms",
+		time.Second:      "s",
+		time.Minute:      "m",
+		time.Hour:        "h",
 	}[base]
 	d, err := time.ParseDuration(t.number + symbol)
 	factor := t.unit / base

@@ -70,8 +70,15 @@ func (r *rows) ColumnTypeScanType(i int) reflect.Type {
 }
 
 var scanTypes = map[uint32]any{
-	pgtype.BoolOID: false, pgtype.ByteaOID: []byte(nil),
-	pgtype.Int2OID: int16(0), pgtype.Int4OID: int32(0), pgtype.Int8OID: int64(0),
-	pgtype.Float4OID: float32(0), pgtype.Float8OID: float64(0), pgtype.NumericOID: float64(0),
-	pgtype.DateOID: time.Time{}, pgtype.TimestampOID: time.Time{}, pgtype.TimestamptzOID: time.Time{},
+	pgtype.BoolOID:        false,
+	pgtype.ByteaOID:       []byte(nil),
+	pgtype.Int2OID:        int16(0),
+	pgtype.Int4OID:        int32(0),
+	pgtype.Int8OID:        int64(0),
+	pgtype.Float4OID:      float32(0),
+	pgtype.Float8OID:      float64(0),
+	pgtype.NumericOID:     float64(0),
+	pgtype.DateOID:        time.Time{},
+	pgtype.TimestampOID:   time.Time{},
+	pgtype.TimestamptzOID: time.Time{},
 }

@@ -75,9 +75,15 @@ func nextBatch(records []byte) (b *Batch, rest []byte, err error) {
 		return nil, nil, fmt.Errorf("its checksum is %08x and must be %08x: it was corrupted on the broker's disk or in transit", got, want)
 	}
 	return &Batch{
-		Base: h.FirstOffset, Last: h.FirstOffset + int64(h.LastOffsetDelta), LeaderEpoch: h.PartitionLeaderEpoch,
-		attributes: h.Attributes, firstTime: h.FirstTimestamp, maxTime: h.MaxTimestamp,
-		producer: h.ProducerID, remaining: h.NumRecords, data: h.Records,
+		Base:        h.FirstOffset,
+		Last:        h.FirstOffset + int64(h.LastOffsetDelta),
+		LeaderEpoch: h.PartitionLeaderEpoch,
+		attributes:  h.Attributes,
+		firstTime:   h.FirstTimestamp,
+		maxTime:     h.MaxTimestamp,
+		producer:    h.ProducerID,
+		remaining:   h.NumRecords,
+		data:        h.Records,
 	}, rest, nil
 }
 

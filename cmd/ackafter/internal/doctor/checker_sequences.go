@@ -15,10 +15,13 @@ func (c *checker) sequences(ctx context.Context) error {
 	var checked []string
 	for _, column := range []sequence.Column{sequence.FailedMessages(c.Schema), sequence.Outbox(c.Schema), sequence.WebhookDeliveries(c.Schema)} {
 		readable := true
-		monitor := sequence.Monitor{Column: column, OnUnreadable: func(grant string) {
-			readable = false
-			c.addf(Note, "the sequence of %s was not checked: %s", column.Table, grant)
-		}}
+		monitor := sequence.Monitor{
+			Column: column,
+			OnUnreadable: func(grant string) {
+				readable = false
+				c.addf(Note, "the sequence of %s was not checked: %s", column.Table, grant)
+			},
+		}
 		if err := monitor.Check(ctx, c.unprepared); err == nil && readable {
 			checked = append(checked, column.Table)
 		} else if !pgerr.IsUndefinedOrDenied(err) {
