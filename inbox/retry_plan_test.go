@@ -74,8 +74,8 @@ func TestBulkRetryDoesNotScanAllDueMessagesForEachKey(t *testing.T) {
 	b.MustExec(t, "vacuum analyze %s.failed_messages")
 	b.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
 
-	drain := &recovery.Drain[consumer.Failure]{Limit: 1, More: func() bool { return false }, OnCount: func(int64) {}}
-	for !drain.Backlog {
+	drain := newDrain(1)
+	for !drain.FromBacklog() {
 		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
 	}
 	require.Less(t, b.rowsRead, 30*planBacklog)
@@ -91,14 +91,16 @@ func TestSecondBacklogIsNotSearchedThroughAnOperatorsIndex(t *testing.T) {
 	b.MustExec(t, "vacuum (analyze, truncate false) %s.failed_messages")
 	b.MustExec(t, "insert into %s.failed_messages overriding system value table %s.saved")
 
-	drain := &recovery.Drain[consumer.Failure]{Limit: 100, KeepOrder: true, Inbox: b.oneConnection, More: func() bool { return false }, OnCount: func(int64) {}}
-	for !drain.Backlog {
+	drain := newDrain(100)
+	drain.KeepOrder = true
+	drain.Inbox = b.oneConnection
+	for !drain.FromBacklog() {
 		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
 	}
 	before := b.otherScans
 	for range 3 {
 		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
-		require.Len(t, drain.Batch, 100)
+		require.Len(t, drain.Batch(), 100)
 	}
 	require.Less(t, b.otherScans-before, 30)
 }
@@ -136,7 +138,7 @@ func TestIdlePollPassesNoDeadRows(t *testing.T) {
 	require.NoError(t, err)
 	b.MustExec(t, "delete from %s.failed_messages")
 
-	ctx := recovery.WithDrain(t.Context(), &recovery.Drain[consumer.Failure]{More: func() bool { return false }, OnCount: func(int64) {}})
+	ctx := recovery.WithDrain(t.Context(), newDrain(0))
 	require.Less(t, b.fewestPages(func() { require.Nil(t, b.retry(ctx)) }), 10)
 }
 
@@ -144,7 +146,7 @@ func TestIdlePollPassesNoDeadRows(t *testing.T) {
 func TestIdlePollReadsFewPagesOfASuddenBacklog(t *testing.T) {
 	b := newPlanFixture(t)
 	b.MustExec(t, "vacuum analyze %s.failed_messages")
-	ctx := recovery.WithDrain(t.Context(), &recovery.Drain[consumer.Failure]{More: func() bool { return false }, OnCount: func(int64) {}})
+	ctx := recovery.WithDrain(t.Context(), newDrain(0))
 	poll := func() { require.Nil(t, b.retry(ctx)) }
 	for range 10 { // the server considers a generic plan after five executions
 		poll()
@@ -189,4 +191,12 @@ func TestRetryThroughAView(t *testing.T) {
 	b.MustExec(t, "create view %s.failed_messages as table %s.stored")
 	b.start()
 	b.requireInOrder(20)
+}
+
+// newDrain returns the Drain of a runner that takes up to limit messages per call, and none in advance.
+func newDrain(limit int) *recovery.Drain[consumer.Failure] {
+	return &recovery.Drain[consumer.Failure]{
+		Poller: recovery.Poller[consumer.Failure]{OnCount: func(int64) {}},
+		Limits: recovery.Limits{Limit: limit, More: func() bool { return false }},
+	}
 }
