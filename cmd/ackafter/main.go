@@ -5,6 +5,10 @@
 // and `retention run --keep` also rejects a value such as 6m if it looks like months. Timestamps are in UTC unless
 // they have an offset or are in Go's log format, which is local time. Put -- before an ID that begins with a dash.
 //
+// A command that takes a subscriber also accepts the other names that status prints: outbox, outbox/NAME and
+// webhooks/SOURCE. A webhook source stands for its consumer. So does a local destination in --subscriber, unless it
+// has failed or discarded events of its own.
+//
 // Searches ignore case, except in bodies, and bulk changes do so only with --ignore-case. A body of up to 128 MiB
 // can be edited. The actor's name is recorded without verification.
 //

@@ -20,20 +20,27 @@ func subscriberFlag(c *invocation) *string {
 	return c.flags.String("subscriber", "", "subscriber `name`, if several have a message with this ID")
 }
 
-// findMatches returns the ID operand and its mismatches for one subscriber, or for all if subscriber is empty.
-func findMatches(ctx context.Context, c *invocation, subscriber string) ([]failures.Match, error) {
-	found, err := c.store.Find(ctx, c.id)
+// unknownIDError means that no table has a message with this ID.
+type unknownIDError string
+
+func (id unknownIDError) Error() string {
+	return fmt.Sprintf("no message has the ID %.100q. %s", string(id), operator.Unknown)
+}
+
+// findMatches returns id and its mismatches for one subscriber, or for all if subscriber is empty.
+func findMatches(ctx context.Context, c *invocation, subscriber, id string) ([]failures.Match, error) {
+	found, err := c.store.Find(ctx, id)
 	if subscriber == "" || (err != nil && !errors.Is(err, failures.ErrNotFound)) {
 		return found, err
 	}
 	// Find omits a message that has only a history, and limits its result.
-	others := slices.DeleteFunc(found, func(m failures.Match) bool { return m.Subscriber != subscriber || m.ID == c.id })
-	return append([]failures.Match{{Subscriber: subscriber, ID: c.id}}, others...), nil
+	others := slices.DeleteFunc(found, func(m failures.Match) bool { return m.Subscriber != subscriber || m.ID == id })
+	return append([]failures.Match{{Subscriber: subscriber, ID: id}}, others...), nil
 }
 
 // findRecords returns the records of findMatches, or an error if there is none.
-func findRecords(ctx context.Context, c *invocation, subscriber string) ([]failures.Record, error) {
-	found, err := findMatches(ctx, c, subscriber)
+func findRecords(ctx context.Context, c *invocation, subscriber, id string) ([]failures.Record, error) {
+	found, err := findMatches(ctx, c, subscriber, id)
 	if err != nil {
 		return nil, err
 	}
@@ -48,15 +55,15 @@ func findRecords(ctx context.Context, c *invocation, subscriber string) ([]failu
 		}
 	}
 	if len(records) == 0 {
-		c.warn(operator.SubscriberWarning(ctx, c.pool, c.schema, subscriber))
-		return nil, fmt.Errorf("no message has the ID %.100q. %s", c.id, operator.Unknown)
+		c.noteNameAsID(ctx)
+		return nil, unknownIDError(id)
 	}
 	return records, nil
 }
 
-// findMessage returns the single message that has the ID operand and one of the given states.
-func findMessage(ctx context.Context, c *invocation, subscriber string, states ...failures.State) (*failures.Message, error) {
-	records, err := findRecords(ctx, c, subscriber)
+// findMessage returns the single message that has this ID and one of the given states.
+func findMessage(ctx context.Context, c *invocation, subscriber, id string, states ...failures.State) (*failures.Message, error) {
+	records, err := findRecords(ctx, c, subscriber, id)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +72,7 @@ func findMessage(ctx context.Context, c *invocation, subscriber string, states .
 	for _, r := range records {
 		switch {
 		case r.Message == nil || !slices.Contains(states, r.State):
-		case r.ID == c.id:
+		case r.ID == id:
 			m = r.Message
 			subscribers = append(subscribers, r.Subscriber)
 		case !slices.Contains(mismatches, r.ID):
@@ -74,12 +81,12 @@ func findMessage(ctx context.Context, c *invocation, subscriber string, states .
 	}
 	switch r := records[0]; {
 	case m == nil && len(mismatches) > 0:
-		return nil, fmt.Errorf("%q is not %s, but each other body that arrived with this ID has its own ID: use one of %q. Nothing was changed",
-			c.id, operator.State(states[0]), mismatches)
+		return nil, fmt.Errorf("%q is not %s, but each other body that arrived with this ID has its own ID: use one of %q. It was not changed",
+			id, operator.State(states[0]), mismatches)
 	case m == nil:
-		return nil, fmt.Errorf("%q is not %s: %q has %s %q. Nothing was changed", c.id, operator.State(states[0]), r.Subscriber, operator.State(r.State), r.ID)
+		return nil, fmt.Errorf("%q is not %s: %q has %s %q. It was not changed", id, operator.State(states[0]), r.Subscriber, operator.State(r.State), r.ID)
 	case len(subscribers) > 1:
-		return nil, usagef("%q has failed for the subscribers %q: choose one with --subscriber", c.id, subscribers)
+		return nil, usagef("%q has failed for the subscribers %q: choose one with --subscriber", id, subscribers)
 	}
 	return m, nil
 }
@@ -90,14 +97,15 @@ func showMessage(ctx context.Context, c *invocation) error {
 	if err := c.open(ctx); err != nil {
 		return err
 	}
+	name := c.resolveSubscriber(ctx, *subscriber)
 	if *onlyBody {
-		m, err := findMessage(ctx, c, *subscriber, failures.StateSetAside, failures.StateDiscarded)
+		m, err := findMessage(ctx, c, name, c.id, failures.StateSetAside, failures.StateDiscarded)
 		if err != nil {
 			return err
 		}
 		return writeBody(c, m)
 	}
-	records, err := findRecords(ctx, c, *subscriber)
+	records, err := findRecords(ctx, c, name, c.id)
 	if err != nil {
 		return err
 	}

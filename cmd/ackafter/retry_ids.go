@@ -1,0 +1,105 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/operator"
+)
+
+// retryOne makes the message with this ID due. subscriber may be empty.
+func retryOne(ctx context.Context, c *invocation, subscriber, id string, yes bool) (*failures.Message, error) {
+	m, err := findMessage(ctx, c, subscriber, id, failures.StateSetAside)
+	if err != nil {
+		return nil, err
+	}
+	if err := confirmRisk(c, m, yes); err != nil {
+		return m, err
+	}
+	return m, c.store.Retry(ctx, m.Subscriber, m.ID)
+}
+
+// retryEachResult is the JSON output of `failures retry` with several IDs.
+type retryEachResult struct {
+	changeResult
+	Results []idResult `json:"results"`
+}
+
+// idResult is what has happened to one ID.
+type idResult struct {
+	ID         string `json:"id"`
+	Subscriber string `json:"subscriber,omitempty"`
+	Queued     bool   `json:"queued"`
+	Error      string `json:"error,omitempty"`
+	err        error
+}
+
+// retryEach retries each ID operand once, whatever has happened to the earlier ones.
+func retryEach(ctx context.Context, c *invocation, subscriber string, yes bool) error {
+	var all retryEachResult
+	seen := map[string]bool{}
+	for _, id := range c.operands {
+		if seen[id] {
+			continue
+		}
+		seen[id] = true
+		m, err := retryOne(ctx, c, subscriber, id, yes)
+		r := newIDResult(id, m, err)
+		if r.Queued {
+			all.Messages++
+		}
+		all.Results = append(all.Results, r)
+	}
+	if err := c.print(all, all.describe); err != nil {
+		return err
+	}
+	return all.err()
+}
+
+func newIDResult(id string, m *failures.Message, err error) idResult {
+	r := idResult{
+		ID:     id,
+		Queued: err == nil,
+		err:    err,
+	}
+	if m != nil {
+		r.Subscriber = m.Subscriber
+	}
+	switch {
+	case errors.As(err, new(unknownIDError)):
+		r.Error = "no message has this ID" // without the long explanation
+	case err != nil:
+		r.Error = err.Error()
+	}
+	return r
+}
+
+func (all retryEachResult) describe(t *printer) {
+	t.row("ID", "SUBSCRIBER", "RESULT")
+	for _, r := range all.Results {
+		result := "queued for retry"
+		if !r.Queued {
+			result = "error: " + r.Error
+		}
+		t.row(r.ID, operator.Cell(r.Subscriber), result)
+	}
+	t.row()
+	t.linef("Messages queued for retry: %d of %d", all.Messages, len(all.Results))
+}
+
+// err returns nil if every message is queued, and a usageError if the others only need another flag.
+func (all retryEachResult) err() error {
+	left := int64(len(all.Results)) - all.Messages
+	if left == 0 {
+		return nil
+	}
+	err := fmt.Errorf("%d of %d IDs could not be queued for retry", left, len(all.Results))
+	for _, r := range all.Results {
+		if r.err != nil && !errors.As(r.err, new(usageError)) {
+			return err
+		}
+	}
+	return usageError{err}
+}
