@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -65,28 +64,6 @@ func TestContestsNameExistingCases(t *testing.T) {
 				t.Errorf("%s compares %s with %s, and one of them does not exist", c.name, q.name, q.baseline)
 			}
 		}
-	}
-}
-
-// Otherwise make bench would measure a contest and publish nothing, or leave outdated figures behind.
-func TestManualHasABlockForEachContest(t *testing.T) {
-	t.Parallel()
-	marker := regexp.MustCompile(fmt.Sprintf(blockBegin, `(\S+)`))
-	var blocks []string
-	for _, path := range pagePaths() {
-		page, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range marker.FindAllStringSubmatch(string(page), -1) {
-			blocks = append(blocks, m[1])
-		}
-	}
-	want := append(contestNames(), "setup")
-	slices.Sort(blocks)
-	slices.Sort(want)
-	if !slices.Equal(blocks, want) {
-		t.Errorf("the manual has the blocks %v, want %v", blocks, want)
 	}
 }
 

@@ -5,8 +5,8 @@
 //
 // The cases of a contest run in separate processes and take short turns; see package turns. A contest
 // counts only if the database passes an audit. With -write, its results replace the earlier ones in
-// bench/results.json, bench/README.md, docs/scaling.md and docs/peers.md as soon as it ends. A contest
-// that fails does not stop the others.
+// bench/results.json, and in the manual's tables and charts, as soon as it ends. A contest that fails
+// does not stop the others. With -redraw, the program measures nothing, and only updates the manual.
 package main
 
 import (
@@ -27,7 +27,7 @@ type options struct {
 	contests, brokers, cases []string
 	rounds                   int
 	scale                    float64
-	write                    bool
+	write, redraw            bool
 	profiles                 string
 }
 
@@ -67,6 +67,7 @@ func parseOptions(args []string) (options, error) {
 	flags.IntVar(&o.rounds, "rounds", 0, "turns per case; zero means the contest's own number")
 	flags.Float64Var(&o.scale, "scale", 1, "factor for the number of messages per turn, and of old records")
 	flags.BoolVar(&o.write, "write", false, "save the results in bench/results.json and in the manual")
+	flags.BoolVar(&o.redraw, "redraw", false, "measure nothing, and update the manual from bench/results.json")
 	flags.StringVar(&o.profiles, "cpuprofile", "", "write a CPU profile of each case to this directory")
 	if err := flags.Parse(args); err != nil {
 		return o, err
@@ -81,6 +82,9 @@ func parentMain(ctx context.Context, args []string) error {
 	o, err := parseOptions(args)
 	if err != nil {
 		return err
+	}
+	if o.redraw {
+		return redraw()
 	}
 	heats := selectHeats(o)
 	if len(heats) == 0 {

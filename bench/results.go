@@ -73,6 +73,18 @@ func (c caseResult) rate() string {
 	return fmt.Sprintf("%s ±%.0f%%", roughly(c.PerSecond.Value), 100*margin)
 }
 
+// A service that handles 100 messages a second illustrates the size of the records and the WAL.
+const (
+	messagesPerDay = 100 * 24 * 60 * 60
+	gigabyte       = 1e9
+)
+
+func (c caseResult) diskPerMonth() string {
+	return fmt.Sprintf("%.0f GB", 30*messagesPerDay*c.Disk/gigabyte)
+}
+
+func (c caseResult) walPerDay() string { return fmt.Sprintf("%.0f GB", messagesPerDay*c.WAL/gigabyte) }
+
 func (c caseResult) delay() string { return fmt.Sprintf("%.1f ms", c.DelayMillis) }
 
 func roughly(value float64) string {
@@ -102,24 +114,74 @@ func (q ratioResult) verdict() string {
 // resultsPath is relative to the working directory, which is bench/.
 const resultsPath = "results.json"
 
-// save replaces the earlier result of the same heat, and renders the manual from all results.
-func save(r heatResult) error {
-	var all []heatResult
+// results is the content of bench/results.json.
+type results []heatResult
+
+// loadResults returns nothing if the file does not exist.
+func loadResults() (results, error) {
+	var all results
 	data, err := os.ReadFile(resultsPath)
 	if err == nil {
 		err = json.Unmarshal(data, &all)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read %s: %w", resultsPath, err)
+		return nil, fmt.Errorf("read %s: %w", resultsPath, err)
+	}
+	return all, nil
+}
+
+// of returns the results of one contest.
+func (all results) of(contest string) results {
+	return slices.DeleteFunc(slices.Clone(all), func(r heatResult) bool { return r.Contest != contest })
+}
+
+// findRatio returns the ratio with a name such as "app-1 / hand".
+func (all results) findRatio(broker, name string) (turns.Ratio, bool) {
+	for _, r := range all {
+		for _, q := range r.Ratios {
+			if r.Broker == broker && q.Name == name {
+				return q.Ratio, true
+			}
+		}
+	}
+	return turns.Ratio{}, false
+}
+
+// findCase returns the first result of a case. Select a contest first, because a case can be in several.
+func (all results) findCase(broker, name string) (caseResult, bool) {
+	for _, r := range all {
+		for _, c := range r.Cases {
+			if r.Broker == broker && c.Name == name {
+				return c, true
+			}
+		}
+	}
+	return caseResult{}, false
+}
+
+// save replaces the earlier result of the same heat, and renders the manual from all results.
+func save(r heatResult) error {
+	all, err := loadResults()
+	if err != nil {
+		return err
 	}
 	all = slices.DeleteFunc(all, func(old heatResult) bool { return compareHeats(old, r) == 0 })
 	all = append(all, r)
 	slices.SortFunc(all, compareHeats)
-	data, err = json.MarshalIndent(all, "", "\t")
+	data, err := json.MarshalIndent(all, "", "\t")
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(resultsPath, append(data, '\n'), 0o644), updatePages(all))
+	return errors.Join(os.WriteFile(resultsPath, append(data, '\n'), 0o644), writeManual(all))
+}
+
+// redraw renders the manual from the saved results.
+func redraw() error {
+	all, err := loadResults()
+	if err != nil {
+		return err
+	}
+	return writeManual(all)
 }
 
 // compareHeats orders results as their heats run.

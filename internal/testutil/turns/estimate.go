@@ -43,20 +43,29 @@ func studentT(degreesOfFreedom int) float64 {
 // Ratio is an [Estimate] of one rate divided by another.
 type Ratio Estimate
 
-// String returns a text such as "1.22 (1.18 to 1.26)". If the interval contains 1, the value is
-// indistinguishable from noise, and the text is like "no measurable difference (0.97 to 1.04)".
+// String returns a text such as "1.22 (1.18 to 1.26)". If the ratio is not [Ratio.Measurable], the text
+// is like "no measurable difference (0.97 to 1.04)".
 func (r Ratio) String() string {
-	decimals := 2
-	if r.Value >= 10 {
-		decimals = 1
-	}
-	// Rounding outward keeps the printed interval from claiming more than was measured.
-	scale := math.Pow10(decimals)
-	low := math.Floor(r.Low*scale) / scale
-	high := math.Ceil(r.High*scale) / scale
+	low, high, decimals := r.rounded()
 	interval := fmt.Sprintf("(%.*f to %.*f)", decimals, low, decimals, high)
-	if low <= 1 && 1 <= high {
+	if !r.Measurable() {
 		return "no measurable difference " + interval
 	}
 	return fmt.Sprintf("%.*f %s", decimals, r.Value, interval)
+}
+
+// Measurable reports whether the printed interval excludes 1. Otherwise the value is indistinguishable from noise.
+func (r Ratio) Measurable() bool {
+	low, high, _ := r.rounded()
+	return low > 1 || high < 1
+}
+
+// rounded rounds the interval outward, so that it claims no more than was measured.
+func (r Ratio) rounded() (low, high float64, decimals int) {
+	decimals = 2
+	if r.Value >= 10 {
+		decimals = 1
+	}
+	scale := math.Pow10(decimals)
+	return math.Floor(r.Low*scale) / scale, math.Ceil(r.High*scale) / scale, decimals
 }
