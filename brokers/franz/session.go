@@ -72,6 +72,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	close(s.ready)
 	var loops sync.WaitGroup
 	loops.Go(func() { s.lagLoop(connected) })
+	loops.Go(func() { s.transactionLoop(connected) })
 	loops.Go(func() { s.commitLoop(connected, ctx.Done()) })
 	for ctx.Err() == nil {
 		s.poll(ctx)
