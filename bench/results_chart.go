@@ -49,8 +49,8 @@ const (
 	rowHeight    = 54
 	barHeight    = 18
 	barGap       = 2
-	barLeft      = 230
-	longestBar   = 370 // leaves room for the bar's figure
+	barLeft      = 240
+	longestBar   = 350 // leaves room for the bar's figure
 )
 
 // chartStyle gives a chart its own background, because a page's theme can differ from the color scheme that an image sees.
