@@ -21,6 +21,14 @@ type storedMessage struct {
 	expires time.Time // when another process may have retried the message; zero for never
 }
 
+// stillStored reports whether s describes a message that is expected to be in failed_messages.
+func (s storedMessage) stillStored() bool {
+	if s.id == "" {
+		return false
+	}
+	return s.expires.IsZero() || !time.Now().After(s.expires)
+}
+
 // add records a message that was stored in failed_messages. It ignores a postponed
 // message, whose handler asked for later ones to go first.
 func (d *overtakeDetector) add(f Failure) {
@@ -40,7 +48,7 @@ func (d *overtakeDetector) processed(ctx context.Context, log messageLog, m *Mes
 		return
 	}
 	earlier := d.stored.forget(string(m.Key))
-	if earlier.id != "" && (earlier.expires.IsZero() || !time.Now().After(earlier.expires)) && d.warning.allow() {
+	if earlier.stillStored() && d.warning.allow() {
 		log.LogAttrs(ctx, slog.LevelWarn, "message overtook an earlier one with its key that was set aside; set Config.KeepOrder if order matters",
 			append(messageAttrs(m), slog.String("ackafter.overtaken_id", earlier.id))...)
 	}

@@ -28,7 +28,7 @@ func (m *monitor) wait() *sourcelink.Wait {
 		return &sourcelink.Wait{Reason: "all messages fail with an error that may be an outage", Starved: true, Partial: m.storesRedeliveries()}
 	}
 	if _, reason := m.missingIDs.state(); reason != nil {
-		return &sourcelink.Wait{Reason: reason.Error(), Partial: true, Over: m.missingIDs.found.Load}
+		return &sourcelink.Wait{Reason: reason.Error(), Partial: true, Over: m.missingIDs.sawID.Load}
 	}
 	if pause != nil && slices.ContainsFunc(streams, func(s *streamState) bool { return s.queue.Suspended() > 0 }) {
 		return &sourcelink.Wait{Reason: "messages of a paused topic are waiting", Partial: true, Over: func() bool { return m.pauses.resumedAny(pause.topics) }}

@@ -6,12 +6,12 @@ import (
 	"fmt"
 )
 
-// publishDeadLetter publishes t.failure, retrying through outages. It returns zero unless
+// publishDeadLetter publishes t.aside.failure, retrying through outages. It returns zero unless
 // the broker confirmed it.
 func (w *worker[Tx]) publishDeadLetter(ctx context.Context, t *task) Verdict {
 	circuit := &w.deadLetters.breaker
-	first := !t.publishTried
-	t.publishTried = true
+	first := t.aside.stage != asidePublishTried
+	t.aside.stage = asidePublishTried
 	if first && circuit.Tripped() {
 		return w.publishDuringOutage(ctx, t)
 	}
@@ -21,7 +21,7 @@ func (w *worker[Tx]) publishDeadLetter(ctx context.Context, t *task) Verdict {
 			circuit.ResetIfIdle()
 			return 0
 		}
-		err := w.deadLetters.publish(ctx, *t.failure)
+		err := w.deadLetters.publish(ctx, t.aside.failure)
 		switch {
 		case err == nil:
 			circuit.Success(token)
@@ -45,7 +45,8 @@ func (w *worker[Tx]) publishDeadLetter(ctx context.Context, t *task) Verdict {
 // isUntriedDeadLetter reports whether t is a dead letter that has not failed to be published.
 // It may be published during an outage of the destination, because its success would end that.
 func (w *worker[Tx]) isUntriedDeadLetter(t *task) bool {
-	return t.failure != nil && w.policy.goesToDeadLetter(*t.failure) && !t.pastIDLimit && !t.publishTried
+	untried := t.aside != nil && t.aside.stage == asideReady
+	return untried && w.policy.goesToDeadLetter(t.aside.failure)
 }
 
 // takeUntriedDeadLetter returns such a task from the queue, or nil.
@@ -62,7 +63,7 @@ func (w *worker[Tx]) takeUntriedDeadLetter() (found *task) {
 // publishDuringOutage tries t once while another dead letter probes the destination. After a
 // failure, t waits for the end of the outage like any other message.
 func (w *worker[Tx]) publishDuringOutage(ctx context.Context, t *task) Verdict {
-	if err := w.deadLetters.publish(ctx, *t.failure); err != nil {
+	if err := w.deadLetters.publish(ctx, t.aside.failure); err != nil {
 		w.stream.queue.RequeueAfter(t, 0)
 		return 0
 	}
