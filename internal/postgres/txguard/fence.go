@@ -49,7 +49,7 @@ func (f *fencedTx) LockState(ctx context.Context) fence.State {
 	switch {
 	case g.ended:
 		return fence.Lost
-	case g.active > 0 || g.pg.IsBusy():
+	case g.calls.active > 0 || g.pg.IsBusy():
 		return fence.ProbablyHeld
 	case g.pg.Ping(ctx) != nil:
 		return fence.Lost

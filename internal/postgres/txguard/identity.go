@@ -17,7 +17,10 @@ func identitiesOf(messages []*consumer.Message) identities {
 	all := identities{}
 	for _, m := range messages {
 		for _, h := range m.Headers {
-			if len(h.Value) > 0 && (outboxrow.IsIDHeader(h.Key) || strings.HasSuffix(m.ID, string(h.Value))) {
+			if len(h.Value) == 0 {
+				continue
+			}
+			if outboxrow.IsIDHeader(h.Key) || strings.HasSuffix(m.ID, string(h.Value)) {
 				all[header{h.Key, string(h.Value)}] = m
 			}
 		}
