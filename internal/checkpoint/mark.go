@@ -15,6 +15,8 @@ type series struct {
 	initial bool
 }
 
+func (s series) hasBegun() bool { return s.id != 0 }
+
 func (s series) age() time.Duration { return time.Since(time.UnixMicro(s.id)) }
 
 // mark states that a committed offset is a checkpoint. It repeats the offset and names its owner,

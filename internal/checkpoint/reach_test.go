@@ -41,27 +41,17 @@ func TestReached(t *testing.T) {
 	}
 }
 
-func TestStoredNoteOfUnreachedOffsets(t *testing.T) {
+func TestUnreachedOffsets(t *testing.T) {
 	t.Parallel()
-	const suffix = "; no worker had reached offsets 12 to 19"
+	want := replay.Offsets{First: 12, End: 20}
 	stopped := Assignment{Committed: 10, Stopped: true, Reached: 12}
-	require.Equal(t, suffix, unreachedNote(stopped, Record{Offset: 5}, 20, false))
-	require.Empty(t, unreachedNote(stopped, Record{Offset: 5}, 20, true), "after a known loss")
-	require.Equal(t, suffix, unreachedNote(Assignment{Committed: 12, Drained: true}, Record{Offset: 5}, 20, true))
-	require.Empty(t, unreachedNote(Assignment{Committed: 10}, Record{Offset: 5}, 20, false), "after a crash")
-	require.Empty(t, unreachedNote(stopped, Record{RewindFrom: OpenEnd}, 20, false), "after a gap")
+	require.Equal(t, want, unreachedOffsets(stopped, Record{Offset: 5}, 20, false))
+	require.Zero(t, unreachedOffsets(stopped, Record{Offset: 5}, 20, true), "after a known loss")
+	require.Equal(t, want, unreachedOffsets(Assignment{Committed: 12, Drained: true}, Record{Offset: 5}, 20, true))
+	require.Zero(t, unreachedOffsets(Assignment{Committed: 10}, Record{Offset: 5}, 20, false), "after a crash")
+	require.Zero(t, unreachedOffsets(stopped, Record{Rewind: Rewind{}.becomeGapWaiting("")}, 20, false), "after a gap")
 
-	record := Record{State: Started, RewindFrom: 20, Note: "offsets 5 to 19 are read again" + suffix}
-	offsets, _ := record.unreached()
-	require.Equal(t, replay.Offsets{First: 12, End: 20}, offsets)
-	require.True(t, record.isReplaying(12))
-	require.False(t, record.isReplaying(13), "these offsets have run since")
-}
-
-func FuzzUnreached(f *testing.F) {
-	f.Add("; no worker had reached offsets 1 to 2")
-	f.Fuzz(func(t *testing.T, group string) {
-		_, ok := Record{Note: describe(Partition{Group: group}, 0, 5) + " are read again"}.unreached()
-		require.False(t, ok)
-	})
+	record := Record{Rewind: Rewind{}.becomeReplaying(20, "", want)}
+	require.True(t, record.replayExplains(12))
+	require.False(t, record.replayExplains(13), "these offsets have run since")
 }
