@@ -64,3 +64,13 @@ func TestLatestErrorIsDroppedOnceWorkSucceeds(t *testing.T) {
 	require.Equal(t, failed.LastError, replay(Sample{}, failed).LastError)
 	require.Empty(t, replay(Sample{}, failed, failed, failed, failed, failed, failed, recovered).LastError)
 }
+
+func TestActivityKeepsTheGreatestDelay(t *testing.T) {
+	t.Parallel()
+	var h history
+	now := time.Now()
+	arrived := now.Add(-time.Minute)
+	h.add(now, Sample{Held: 1, Heads: []Head{{Received: arrived, Sent: arrived}}})
+	h.add(now.Add(Interval), Sample{Handled: 1})
+	require.InDelta(t, 60, h.activity.DelaySeconds, 0.1)
+}
