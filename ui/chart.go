@@ -13,6 +13,7 @@ import (
 type chartRange struct {
 	Name       string
 	width      time.Duration // of a bar
+	unit       string        // the width in words
 	bars       int
 	labelEvery time.Duration
 	layout     string
@@ -22,19 +23,23 @@ const day = 24 * time.Hour
 
 func chartRanges() []chartRange {
 	return []chartRange{
-		{"1h", time.Minute, 60, 15 * time.Minute, "15:04"},
-		{"24h", 30 * time.Minute, 48, 6 * time.Hour, "15:04"},
-		{"7d", 3 * time.Hour, 56, 2 * day, "Jan 2"},
-		{"30d", day, 30, 7 * day, "Jan 2"},
+		{"1h", time.Minute, "minute", 60, 15 * time.Minute, "15:04"},
+		{"24h", 30 * time.Minute, "30 minutes", 48, 6 * time.Hour, "15:04"},
+		{"7d", 3 * time.Hour, "3 hours", 56, 2 * day, "Jan 2"},
+		{"30d", day, "day", 30, 7 * day, "Jan 2"},
 	}
 }
 
 // chart is a stacked bar chart. Its coordinates are percentages, so that it scales without scripts.
 type chart struct {
-	Name        string
-	Bars        []bar
+	Name string
+	None string // is shown instead of a chart without values
+	Bars []bar
+
+	// Set by scaled.
+	Empty       bool
 	Width       float64 // of a bar
-	Top, Middle int64   // values of the grid lines
+	Top, Middle string  // labels of the grid lines
 }
 
 // bar has a total, of which a part is highlighted.
@@ -43,7 +48,7 @@ type bar struct {
 	total, part float64
 	Title, Link string
 
-	// Set by newChart.
+	// Set by scaled.
 	X, Y, PartY float64
 	Label       string
 }
@@ -51,21 +56,30 @@ type bar struct {
 // Empty reports whether there is nothing to draw.
 func (b bar) Empty() bool { return b.total == 0 }
 
-func newChart(name string, period chartRange, bars []bar) chart {
-	slot := 100 / float64(len(bars))
-	c := chart{Name: name, Bars: bars, Width: 0.8 * slot, Middle: 1}
-	for _, b := range bars {
-		c.Middle = max(c.Middle, roundUp(b.total/2))
+// An axis rounds half of the greatest value up to the middle grid line, and formats the values of grid lines.
+type axis func(half float64) (middle float64, format func(float64) string)
+
+// scaled returns c with its coordinates and labels.
+func (c chart) scaled(period chartRange, values axis) chart {
+	var greatest float64
+	for _, b := range c.Bars {
+		greatest = max(greatest, b.total)
 	}
-	c.Top = 2 * c.Middle
+	middle, format := values(greatest / 2)
+	top := 2 * middle
+	slot := 100 / float64(len(c.Bars))
+	c.Empty = greatest == 0
+	c.Width = 0.8 * slot
+	c.Top = format(top)
+	c.Middle = format(middle)
 	y := func(n float64) float64 {
 		if n == 0 {
 			return 100
 		}
-		return min(100-100*n/float64(c.Top), 98.5) // a single failure stays visible
+		return min(100-100*n/top, 98.5) // a single failure stays visible
 	}
-	for i := range bars {
-		b := &bars[i]
+	for i := range c.Bars {
+		b := &c.Bars[i]
 		b.X = float64(i) * slot
 		b.Y = y(b.total)
 		b.PartY = y(b.part)
@@ -76,16 +90,21 @@ func newChart(name string, period chartRange, bars []bar) chart {
 	return c
 }
 
-// roundUp rounds n up to a whole number with one significant digit.
-func roundUp(n float64) int64 {
-	step := math.Pow(10, math.Floor(math.Log10(max(n, 1))))
-	return int64(math.Ceil(n/step) * step)
+func countAxis(half float64) (middle float64, format func(float64) string) {
+	return roundUp(half), func(n float64) string { return status.Number(int64(n)) }
+}
+
+// roundUp rounds n up to a positive whole number with one significant digit.
+func roundUp(n float64) float64 {
+	n = max(n, 1)
+	step := math.Pow(10, math.Floor(math.Log10(n)))
+	return math.Ceil(n/step) * step
 }
 
 func failureChart(period chartRange, buckets []operator.Bucket, subscriber string) chart {
-	var bars []bar
+	c := chart{Name: "Failed messages by the time they were set aside", None: "These messages were set aside before this period."}
 	for _, b := range buckets {
-		bars = append(bars, bar{
+		c.Bars = append(c.Bars, bar{
 			start: b.Start,
 			total: float64(b.Messages),
 			part:  float64(b.ForGood),
@@ -93,26 +112,5 @@ func failureChart(period chartRange, buckets []operator.Bucket, subscriber strin
 			Link:  link("./", nil, "subscriber", subscriber, "since", operator.Time(b.Start), "before", operator.Time(b.End)),
 		})
 	}
-	return newChart("Failed messages by the time they were set aside", period, bars)
-}
-
-// activityCharts holds the charts that heartbeats provide.
-type activityCharts struct {
-	Range           string
-	Throughput, Lag chart
-}
-
-func newActivityCharts(period chartRange, intervals []status.Interval) *activityCharts {
-	var throughput, lag []bar
-	for _, in := range intervals {
-		at := operator.Time(in.Start)
-		throughput = append(throughput, bar{
-			start: in.Start,
-			total: in.Handled + in.Failed,
-			part:  in.Failed,
-			Title: fmt.Sprintf("%s: %s handled, %s failed", at, status.Rate(in.Handled), status.Rate(in.Failed)),
-		})
-		lag = append(lag, bar{start: in.Start, total: in.Lag, Title: fmt.Sprintf("%s: %s waiting", at, status.Number(int64(in.Lag)))})
-	}
-	return &activityCharts{period.Name, newChart("Messages per second", period, throughput), newChart("Messages waiting at the broker", period, lag)}
+	return c.scaled(period, countAxis)
 }

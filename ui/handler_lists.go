@@ -14,13 +14,16 @@ import (
 	"github.com/ackafter/ackafter/migrations"
 )
 
+// pageSize is the number of messages on a page of a list.
+const pageSize = 50
+
 // groupTotals holds the failure groups and their totals.
 type groupTotals struct {
 	Groups            []failures.Group
-	Causes            []operator.Cause // the groups to show
-	Status            *status.Status   // set on the first page
-	StatusErr         error            // why Status is nil there
-	Capped            bool             // Groups and the totals may be incomplete
+	Causes            []cause        // the groups to show
+	Status            *status.Status // set on the first page
+	StatusErr         error          // why Status is nil there
+	Capped            bool           // Groups and the totals may be incomplete
 	Messages, ForGood int64
 	Oldest, Newest    time.Time
 }
@@ -46,20 +49,53 @@ func (h *Handler) groups(w http.ResponseWriter, r *http.Request, f failures.Filt
 		return err
 	}
 	o := totalsOf(groups)
-	o.Causes, err = operator.Causes(r.Context(), h.pool, h.cfg.Schema, f, o.Groups)
+	o.Causes, err = h.causes(r.Context(), f, o.Groups)
 	if err != nil {
 		return err
 	}
+	p := page{Template: "groups", Title: "Failed messages", Tab: "failed"}
 	if link("", r.URL.Query()) == "" {
 		o.Status, o.StatusErr = status.Read(r.Context(), h.pool, h.cfg.Schema)
+		p.Level = levelOf(o.Status)
 	}
-	return h.render(w, r, page{Template: "groups", Title: "Failed messages", Tab: "failed", Data: o})
+	p.Data = o
+	return h.render(w, r, p)
+}
+
+// cause is a row of the table of errors.
+type cause struct {
+	operator.Cause
+	// Error is the signature or, for a missing ID, the error of the example. A signature is cut, and hides the
+	// names of the headers among which the operator will find the ID.
+	Error string
+}
+
+func (h *Handler) causes(ctx context.Context, f failures.Filter, groups []failures.Group) ([]cause, error) {
+	found, err := operator.Causes(ctx, h.pool, h.cfg.Schema, f, groups)
+	if err != nil {
+		return nil, err
+	}
+	causes := make([]cause, len(found))
+	for i, c := range found {
+		causes[i] = cause{Cause: c, Error: c.Signature}
+		if !operator.IsMissingID(c.Signature) {
+			continue
+		}
+		example, err := h.store.List(ctx, failures.Filter{Subscriber: c.Subscriber, IDs: []string{c.Example}}, failures.ListOptions{Limit: 1})
+		if err != nil {
+			return nil, err
+		}
+		if len(example.Messages) == 1 { // unless it has just been retried
+			causes[i].Error = example.Messages[0].Error
+		}
+	}
+	return causes, nil
 }
 
 // messages returns a route that pages through the result of read.
 func (h *Handler) messages(title string, read func(context.Context, failures.Filter, failures.ListOptions) (failures.Page, error)) route {
 	return route{get: filtered(func(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
-		list, err := read(r.Context(), f, failures.ListOptions{Limit: 50, After: failures.Cursor(r.URL.Query().Get("after"))})
+		list, err := read(r.Context(), f, failures.ListOptions{Limit: pageSize, After: failures.Cursor(r.URL.Query().Get("after"))})
 		if err != nil {
 			return err
 		}

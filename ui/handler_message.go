@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"github.com/ackafter/ackafter/failures"
@@ -52,8 +53,25 @@ func (h *Handler) find(w http.ResponseWriter, r *http.Request) error {
 	return h.render(w, r, page{Template: "found", Title: id, Data: records})
 }
 
+// followsRetry reports whether a page is shown after a retry, with or without an edit.
+func followsRetry(query url.Values) bool { return query.Has(retriedAt) }
+
+// messageView is the data of the page of a message.
+type messageView struct {
+	Record         failures.Record
+	Discarded      bool
+	Body, Original bodyView
+	Draft          *draft
+	StepsWarning   string
+	Blocker        *operator.Blocker
+	Outcome        *outcome // nil unless the page follows a retry
+}
+
 func (h *Handler) lookup(r *http.Request) (failures.Record, error) {
 	query := r.URL.Query()
+	if followsRetry(query) { // a dead letter leaves no trace, which is an outcome too
+		return h.lookUpRetried(r.Context(), query.Get("subscriber"), query.Get("id"))
+	}
 	record, err := h.store.Lookup(r.Context(), query.Get("subscriber"), query.Get("id"))
 	if err == nil && record.State == failures.StateUnknown && len(record.Actions) == 0 {
 		err = messageNotFound(record.ID)
@@ -66,13 +84,7 @@ func (h *Handler) message(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	data := struct {
-		Record         failures.Record
-		Body, Original bodyView
-		Draft          *draft
-		StepsWarning   string
-		Blocker        *operator.Blocker
-	}{Record: record, Original: newBodyView(record.Original)}
+	data := messageView{Record: record, Discarded: wasDiscarded(record), Original: newBodyView(record.Original)}
 	if m := record.Message; m != nil {
 		data.Body = h.format(r.Context(), m)
 		data.Draft = newDraft(m.Body)
@@ -84,7 +96,18 @@ func (h *Handler) message(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	return h.render(w, r, page{Template: "message", Title: record.ID, Data: data})
+	p := page{Template: "message", Title: record.ID, Data: &data}
+	if followsRetry(r.URL.Query()) {
+		watch, err := h.watchRetry(r.Context(), r.URL.Query())
+		if err != nil {
+			return err
+		}
+		o := watch.outcomeOf(record)
+		data.Outcome = &o
+		p.Interval = watch.refreshInterval(o)
+		p.Level = level{Name: o.Title}
+	}
+	return h.render(w, r, p)
 }
 
 func (h *Handler) download(w http.ResponseWriter, r *http.Request) error {
@@ -114,6 +137,10 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	now, err := operator.Now(ctx, h.pool)
+	if err != nil {
+		return err
+	}
 	store = store.IfRevision(m.Revision()) // an edit may commit between Get and the change
 	action := r.PostForm.Get("action")
 	note := strings.TrimSpace(r.PostForm.Get("note"))
@@ -139,7 +166,11 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return redirect(w, link("message", nil, "subscriber", m.Subscriber, "id", m.ID, "done", action))
+	next := link("message", nil, "subscriber", m.Subscriber, "id", m.ID, "done", action)
+	if action != "discard" {
+		next += "&" + retriedQuery(now).Encode()
+	}
+	return redirect(w, next)
 }
 
 func (h *Handler) format(ctx context.Context, m *failures.Message) bodyView {

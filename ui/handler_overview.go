@@ -24,6 +24,8 @@ type overview struct {
 	Range    string
 	// Sample is the number of messages that Chart and the groups are limited to, or zero.
 	Sample int64
+	// OfDestination is set if the charts are those of a dispatcher, which reports neither delay nor lag.
+	OfDestination bool
 }
 
 func (h *Handler) overview(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
@@ -51,19 +53,53 @@ func (h *Handler) overview(w http.ResponseWriter, r *http.Request, f failures.Fi
 		return err
 	}
 	o.Chart = failureChart(ranges[i], buckets, f.Subscriber)
-
-	period := ranges[0]
-	if r.URL.Query().Get("activity") == ranges[1].Name {
-		period = ranges[1]
-	}
-	intervals, err := status.ReadActivity(ctx, h.pool, h.cfg.Schema, f.Subscriber, period.width, period.bars)
+	o.Activity, err = h.activity(ctx, f.Subscriber, r.URL.Query().Get("activity"))
 	if err != nil {
 		return err
 	}
-	if intervals != nil {
-		o.Activity = newActivityCharts(period, intervals)
+	_, o.OfDestination = status.Destination(f.Subscriber)
+	return h.render(w, r, page{
+		Template: "overview",
+		Title:    "Overview",
+		Tab:      "overview",
+		Level:    levelOf(s),
+		Data:     o,
+	})
+}
+
+// activity returns the charts of the chosen period. Without a choice, that is the last hour, or the last day
+// if that hour was quiet.
+func (h *Handler) activity(ctx context.Context, subscriber, chosen string) (*activityCharts, error) {
+	ranges := chartRanges()
+	lastHour, lastDay := ranges[0], ranges[1]
+	period := lastHour
+	if chosen == lastDay.Name {
+		period = lastDay
 	}
-	return h.render(w, r, page{Template: "overview", Title: "Overview", Tab: "overview", Data: o})
+	activity, err := status.ReadActivity(ctx, h.pool, h.cfg.Schema, subscriber, period.width, period.bars)
+	switch {
+	case err != nil || activity == nil:
+		return nil, err
+	case chosen == "" && isQuiet(activity.Intervals):
+		return h.activity(ctx, subscriber, lastDay.Name)
+	}
+	return newActivityCharts(period, activity), nil
+}
+
+// level is the overall state that a page shows in its title and its banner.
+type level struct{ Name, Tone string }
+
+// levelOf accepts nil for a status that could not be read.
+func levelOf(s *status.Status) level {
+	switch {
+	case s == nil:
+		return level{"Unknown", "warning"}
+	case s.OK:
+		return level{"OK", "ok"}
+	case s.Findings[0].Level == status.Critical:
+		return level{"Critical", "critical"}
+	}
+	return level{"Warning", "warning"}
 }
 
 // hasManyFailures reports whether grouping all failed messages could make the overview slow.
@@ -87,7 +123,7 @@ func (h *Handler) overviewGroups(ctx context.Context, f failures.Filter, sample 
 		return groupTotals{}, err
 	}
 	totals := totalsOf(groups)
-	totals.Causes, err = operator.Causes(ctx, h.pool, h.cfg.Schema, f, groups)
+	totals.Causes, err = h.causes(ctx, f, groups)
 	totals.Causes = totals.Causes[:min(len(totals.Causes), maxOverviewGroups)]
 	return totals, err
 }

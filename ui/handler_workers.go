@@ -46,6 +46,7 @@ func (h *Handler) workers(w http.ResponseWriter, r *http.Request) error {
 		Template: "workers",
 		Title:    "Workers",
 		Tab:      "workers",
+		Level:    levelOf(s),
 		Data: struct {
 			Status *status.Status
 			Lists  []workerList

@@ -1,7 +1,6 @@
 // Updates a live page in place, so that the focus, the scroll position and typed text stay.
 "use strict";
 
-const interval = 5000;
 const maxInterval = 60000;
 const timeout = 35000;
 
@@ -16,6 +15,11 @@ function keyOf(node) {
 	return [node.nodeName, id || "", link?.getAttribute("href")].join(" ");
 }
 
+// intervalOf returns how soon page wants to be refreshed. Zero means never.
+function intervalOf(page) {
+	return Number(page.getElementById("outdated").dataset.interval);
+}
+
 // update makes node equal to fresh, and keeps the descendants that both have.
 function update(node, fresh) {
 	if (node.nodeName === "FORM" || node.isEqualNode(fresh)) {
@@ -24,6 +28,9 @@ function update(node, fresh) {
 	if (node.nodeType !== Node.ELEMENT_NODE) {
 		node.nodeValue = fresh.nodeValue;
 		return;
+	}
+	if (node.nodeName === "DETAILS") { // the user has opened or closed it
+		fresh.open = node.open;
 	}
 	node.getAttributeNames().filter((name) => !fresh.hasAttribute(name)).forEach((name) => node.removeAttribute(name));
 	fresh.getAttributeNames().forEach((name) => node.setAttribute(name, fresh.getAttribute(name)));
@@ -56,7 +63,7 @@ async function load() {
 	return page;
 }
 
-async function refresh(updated) {
+async function refresh(updated, interval) {
 	const began = Date.now();
 	const notice = document.getElementById("outdated");
 	let delay = interval;
@@ -70,12 +77,16 @@ async function refresh(updated) {
 		document.title = page.title;
 		notice.hidden = true;
 		updated = new Date();
+		interval = intervalOf(page);
 		delay = Math.min(Math.max(interval, 5 * (updated - began)), maxInterval); // spare a slow database
 	} catch (error) {
 		notice.textContent = `Not updated since ${updated.toLocaleTimeString()} (${error.message}). Trying again…`;
 		notice.hidden = false;
+		document.title = "Not updated · ackafter"; // its level may no longer be true
 	}
-	setTimeout(refresh, delay, updated);
+	if (interval > 0) {
+		setTimeout(refresh, delay, updated, interval);
+	}
 }
 
-setTimeout(refresh, interval, new Date());
+setTimeout(refresh, intervalOf(document), new Date(), intervalOf(document));

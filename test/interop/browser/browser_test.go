@@ -90,6 +90,8 @@ func (b *tab) requireText(selector, want string) {
 	require.Contains(b.t, b.MustElement(selector).MustText(), want)
 }
 
+func (b *tab) title() string { return b.MustEval("() => document.title").Str() }
+
 func (b *tab) screenshot(name, scheme string) {
 	if *screenshots == "" {
 		return

@@ -30,8 +30,9 @@ func TestBadDeployInChromium(t *testing.T) {
 }
 
 // earlierActivity fills the charts with the healthy hour before the deployment.
-const earlierActivity = `insert into %s.worker_activity (minute, subscriber_id, handled, failed, partition_lag_seconds, queue_lag)
-select date_trunc('minute', now()) - i * interval '1 min', 'shipping', 620 + 110 * sin(i / 7.0) + 40 * sin(i * 1.9), 0, 0, 6 + 4 * sin(i * 1.3)
+const earlierActivity = `insert into %s.worker_activity (minute, subscriber_id, handled, failed, partition_lag_seconds, queue_lag, delay_seconds)
+select date_trunc('minute', now()) - i * interval '1 min', 'shipping', 620 + 110 * sin(i / 7.0) + 40 * sin(i * 1.9), 0, 0,
+	greatest(6 + 4 * sin(i * 1.3), 160 - 30 * abs(i - 35)), greatest(1.2 + sin(i * 1.3) / 5, 16 - 3 * abs(i - 35))
 from generate_series(1, 60) i`
 
 func resolveBadDeploy(t *testing.T, b *tab, v viewport) {

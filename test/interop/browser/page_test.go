@@ -17,6 +17,9 @@ func TestInChromium(t *testing.T) {
 	pgtest.URL(t)
 	page := startBrowser(t).MustPage().MustSetViewport(1280, 720, 1, false)
 	t.Run("a message is found, repaired and retried", func(t *testing.T) { repair(t, newTab(t, page)) })
+	t.Run("a retry waits for a worker", func(t *testing.T) { retryWithoutWorker(t, newTab(t, page)) })
+	t.Run("selected messages are retried", func(t *testing.T) { retrySelected(t, newTab(t, page)) })
+	t.Run("the charts of a quiet service are readable", func(t *testing.T) { quietService(t, newTab(t, page)) })
 	t.Run("a group is retried after its count", func(t *testing.T) { retryGroup(t, newTab(t, page)) })
 	t.Run("an order is traced and retried", func(t *testing.T) { traceOrder(t, newTab(t, page)) })
 	t.Run("messages are discarded and restored", func(t *testing.T) { discardAndRestore(t, newTab(t, page)) })
@@ -25,32 +28,6 @@ func TestInChromium(t *testing.T) {
 	t.Run("the first page refreshes around a filter that is being typed", func(t *testing.T) { typing(t, newTab(t, page)) })
 	page.MustSetViewport(390, 800, 1, false)
 	t.Run("markup stays text, and fits a phone", func(t *testing.T) { markup(t, newTab(t, page)) })
-}
-
-func repair(t *testing.T, b *tab) {
-	deliver := b.StartWorker()
-	deliver(operatortest.Payment("pay-1042", operatortest.Broken))
-	b.open(b.home)
-	b.lookUp("pay-1042")
-	b.requireText("#state", "set aside")
-	b.requireText(".error", `unknown currency "EURO"`)
-	b.requireText("#body", `"order": 9007199254740993`)
-	b.screenshot("message", "light")
-
-	b.MustElement("#edit summary").MustClick()
-	b.MustElement("#edit textarea").MustSelectAllText().MustInput(operatortest.Repaired)
-	b.MustElement("#edit [name=note]").MustInput("checkout sent EURO for EUR")
-	b.screenshot("edit", "dark")
-	b.follow("Save and retry")
-	b.RequireBooked(1)
-
-	deliver(operatortest.Payment("pay-1042", operatortest.Broken))
-	b.lookUp("pay-1042")
-	b.requireText("#state", "processed")
-	b.requireText("#original", "EURO")
-	b.requireText("#history", "edit by on-call")
-	b.RequireBooked(1)
-	require.Zero(t, b.Int(t, "select count(*) from %s.failed_messages"))
 }
 
 func retryGroup(t *testing.T, b *tab) {

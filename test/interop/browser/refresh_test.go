@@ -24,6 +24,7 @@ func restart(t *testing.T, b *tab) {
 
 	b.server.Close()
 	b.MustElement("#outdated:not([hidden])")
+	require.Contains(t, b.title(), "Not updated")
 	b.screenshotOfWindow("outdated")
 	b.Fill("billing", 3, "declined") // adds a finding and a row above the button
 	again := httptest.NewUnstartedServer(b.server.Config.Handler)
@@ -44,9 +45,12 @@ func restart(t *testing.T, b *tab) {
 func typing(t *testing.T, b *tab) {
 	b.open(b.home + "/")
 	b.requireText("#headline", "Nothing needs attention")
+	require.Equal(t, "OK · Failed messages · ackafter", b.title())
 	input := b.MustElement("[name=error]").MustInput("decl")
 	b.Fill("billing", 3, "declined")
 	b.MustElementR("#findings", "3 messages require action")
+	b.requireText("#headline.warning", "Warning: 1 problem")
+	require.Equal(t, "Warning · Failed messages · ackafter", b.title())
 	require.True(t, input.MustEval(`() => document.activeElement === this && this.value === "decl"`).Bool())
 	b.screenshot("first-page", "light")
 }
