@@ -22,12 +22,12 @@ const (
 type Backlog struct {
 	Seconds float64 `json:"seconds"`
 	Trend   Trend   `json:"trend,omitempty"`
-	// slope is the change of its size per second.
-	slope float64
+	// Slope is the change of its size per second, unless it is steady.
+	Slope float64 `json:"slope,omitempty"`
 }
 
 // Tracker finds the trend of one backlog. It looks at the second half of the backlog's life, up to
-// maxTrendWindow: the arrival of a batch is soon forgotten, and an old backlog is not judged by its
+// TrendWindow: the arrival of a batch is soon forgotten, and an old backlog is not judged by its
 // latest fluctuation. The zero value is ready to use. It is not safe for concurrent use.
 type Tracker struct {
 	began   time.Time
@@ -40,7 +40,8 @@ type size struct {
 	value float64
 }
 
-const maxTrendWindow = 4 * time.Minute
+// TrendWindow is the longest period over which a trend is measured.
+const TrendWindow = 4 * time.Minute
 
 // Add records the size of the backlog.
 func (t *Tracker) Add(now time.Time, value float64) {
@@ -49,7 +50,7 @@ func (t *Tracker) Add(now time.Time, value float64) {
 	}
 	age := now.Sub(t.began)
 	t.backlog.Seconds = age.Seconds()
-	t.sizes = slices.DeleteFunc(t.sizes, func(s size) bool { return now.Sub(s.at) > min(age/2, maxTrendWindow) })
+	t.sizes = slices.DeleteFunc(t.sizes, func(s size) bool { return now.Sub(s.at) > min(age/2, TrendWindow) })
 	t.sizes = append(t.sizes, size{now, value})
 }
 
@@ -66,15 +67,15 @@ func (t *Tracker) Assess(margin float64) Backlog {
 		seconds += late.at.Sub(t.sizes[i].at).Seconds()
 	}
 	b := &t.backlog
-	b.slope = change / max(seconds, 1)
+	b.Slope = change / max(seconds, 1)
 	switch {
-	case b.slope > margin, b.slope > margin/2 && b.Trend == Growing:
+	case b.Slope > margin, b.Slope > margin/2 && b.Trend == Growing:
 		b.Trend = Growing
-	case b.slope < -margin, b.slope < -margin/2 && b.Trend == Shrinking:
+	case b.Slope < -margin, b.Slope < -margin/2 && b.Trend == Shrinking:
 		b.Trend = Shrinking
 	default:
 		b.Trend = Steady
-		b.slope = 0
+		b.Slope = 0
 	}
 	return *b
 }

@@ -81,6 +81,16 @@ func (s *Set[M]) Contains(match func(*M) bool) bool {
 	return false
 }
 
+// Messages returns the number of messages that the calls are working on.
+func (s *Set[M]) Messages() (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.calls {
+		n += max(len(c.Batch), 1)
+	}
+	return n
+}
+
 // Oldest returns the call that started first, or false if the set is empty.
 func (s *Set[M]) Oldest() (oldest Info[M], ok bool) {
 	s.mu.Lock()
