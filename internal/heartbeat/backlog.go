@@ -24,21 +24,27 @@ type Backlog struct {
 	Trend   Trend   `json:"trend,omitempty"`
 	// Slope is the change of its size per second, unless it is steady.
 	Slope float64 `json:"slope,omitempty"`
+	// Found is its size at the beginning: the part that the worker has not seen arrive. It is set after MinWait.
+	Found float64 `json:"found,omitempty"`
 }
 
 // Tracker finds the trend of one backlog. It looks at the second half of the backlog's life, up to
 // TrendWindow: the arrival of a batch is soon forgotten, and an old backlog is not judged by its
 // latest fluctuation. The zero value is ready to use. It is not safe for concurrent use.
 type Tracker struct {
-	began   time.Time
-	sizes   []size // oldest first
-	backlog Backlog
+	began      time.Time
+	sizes      []size // oldest first
+	backlog    Backlog
+	knowsFound bool
 }
 
 type size struct {
 	at    time.Time
 	value float64
 }
+
+// TrendMargin is the share of the workers' rate by which a steady backlog may change.
+const TrendMargin = 0.1
 
 // TrendWindow is the longest period over which a trend is measured.
 const TrendWindow = 4 * time.Minute
@@ -68,6 +74,10 @@ func (t *Tracker) Assess(margin float64) Backlog {
 	}
 	b := &t.backlog
 	b.Slope = change / max(seconds, 1)
+	if !t.knowsFound && b.Seconds >= MinWait.Seconds() {
+		b.Found = max(t.sizes[len(t.sizes)-1].value-b.Slope*b.Seconds, 0)
+		t.knowsFound = true
+	}
 	switch {
 	case b.Slope > margin, b.Slope > margin/2 && b.Trend == Growing:
 		b.Trend = Growing
