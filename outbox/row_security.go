@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/failedrow"
 	"github.com/ackafter/ackafter/internal/postgres/rowsecurity"
 )
 
@@ -20,7 +21,7 @@ var errDeleteFiltered = errors.New("row-level security keeps the dispatcher's ro
 const (
 	// Parameter: destination, or subscriber for failed_messages.
 	explainOutboxSQL = rowsecurity.ExplainRead + `{outbox} where shard = any ({all shards}) and destination = $1::text limit {events}`
-	explainFailedSQL = rowsecurity.ExplainRead + `{failed} where subscriber_id = $1::text and next_attempt_at <= now()
+	explainFailedSQL = rowsecurity.ExplainRead + `{failed} where subscriber_id = $1::text and ` + failedrow.Due + `
 		order by next_attempt_at limit {events}`
 	explainScheduledSQL = rowsecurity.ExplainRead + `{scheduled} where destination = $1::text and not_before <= now() limit {events}`
 

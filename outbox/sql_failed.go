@@ -1,9 +1,11 @@
 package outbox
 
+import "github.com/ackafter/ackafter/internal/postgres/failedrow"
+
 // This file has the statements for the events in failed_messages.
 
 // blockingRows selects the rows of subscriber $1 that block their lane. It matches failed_messages_lane.
-const blockingRows = `subscriber_id = $1::text and event_lane is not null and (next_attempt_at is not null or reason = 'behind')`
+const blockingRows = `subscriber_id = $1::text and event_lane is not null and ` + failedrow.Pending
 
 // firstOfLanes + a condition + byLane selects the head of a lane, and forces that index.
 const (
@@ -57,13 +59,13 @@ where ctid = any (array(select free.ctid
 		lateral (select ctid from {failed}
 			where ` + blockingRows + ` and event_lane = lane and sequence >= head.sequence and sequence <= head.sequence
 			order by event_lane, sequence limit 1 for update skip locked) free
-	where head.next_attempt_at is null)) and next_attempt_at is null`
+	where head.` + failedrow.Unscheduled + `)) and ` + failedrow.Unscheduled
 
 // sweepSQL reads the heads of one page of lanes. It returns the lanes whose head has no due time, the
 // number of lanes, and the last lane. Parameters: subscriber, the lane after which to start, page size.
 const sweepSQL = `with recursive heads as ((` + firstOfLanes + ` and event_lane > $2::int8` + byLane + `)
 	union all select head.* from heads, lateral (` + firstOfLanes + ` and event_lane > heads.event_lane` + byLane + `) head)
-select array_agg(event_lane) filter (where next_attempt_at is null), count(*), coalesce(max(event_lane), 0)
+select array_agg(event_lane) filter (where ` + failedrow.Unscheduled + `), count(*), coalesce(max(event_lane), 0)
 from (select * from heads limit $3::int4) page`
 
 // dueOfOthersSQL locks the due retries of all topics but some. Parameters: subscriber, limit, the
@@ -78,7 +80,7 @@ const dueOfOthersSQL = selectRetries + `(select ctid as place, * from {failed} f
 const dueOfTopicsSQL = selectRetries + `unnest($3::text[], $4::int8[], $5::timestamptz[]) wanted (topic, lanes, after),
 		lateral (select ctid as place, * from {failed} f
 			where ` + retriesInIndex + ` and hashtextextended(topic, 0) = hashtextextended(wanted.topic, 0)
-				and next_attempt_at > wanted.after and next_attempt_at <= now()
+				and next_attempt_at > wanted.after and ` + failedrow.Due + `
 				and subscriber_id || '' = $1::text and topic = wanted.topic and ` + isHead + `
 			order by next_attempt_at limit wanted.lanes for update skip locked) head` + withFollowers
 
@@ -92,7 +94,7 @@ from (select *, sum(size) over (rows unbounded preceding) - size as before
 		from `
 	withFollowers = `,
 		lateral (select head.* union all select * from (select ctid, * from {failed}
-			where (head.reason = 'behind' or (select next_attempt_at <= now() from (` + firstOfLanes + `
+			where (head.` + failedrow.Behind + ` or (select ` + failedrow.Due + ` from (` + firstOfLanes + `
 					and event_lane = head.event_lane and sequence > head.sequence` + byLane + `) following))
 				and ` + blockingRows + ` and event_lane = head.event_lane and sequence > head.sequence
 			order by event_lane, sequence limit $2::int4 for update) behind) event
@@ -104,7 +106,7 @@ where before < {bytes}`
 
 	// retriesInIndex selects the scheduled retries of subscriber $1. It matches failed_messages_topic.
 	retriesInIndex = `hashtextextended(subscriber_id, 0) = hashtextextended($1::text, 0)
-				and next_attempt_at is not null and event_id is not null`
+				and ` + failedrow.Scheduled + ` and event_id is not null`
 )
 
 // firstDueSQL returns the earliest due time of all topics but some, and at most the current time. It

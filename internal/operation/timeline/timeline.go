@@ -17,6 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/origin"
+	"github.com/ackafter/ackafter/internal/postgres/failedrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
@@ -52,7 +53,7 @@ func OfFailure(m *consumer.Message, reason consumer.Reason, text string) Entry {
 	line, _, _ := strings.Cut(text, "\n")
 	e.Outcome = "failed"
 	e.Detail = Text(line)
-	if reason == consumer.ReasonBehind || reason == consumer.ReasonWaiting {
+	if failedrow.HasOnlyWaited(reason) {
 		e.Outcome = "postponed"
 	}
 	return e

@@ -1,0 +1,74 @@
+package failedrow
+
+import (
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/recovery"
+)
+
+// State is one of the states in the package comment.
+type State string
+
+// These are all states.
+const (
+	StateRetrying         State = "retrying"
+	StatePostponed        State = "postponed"
+	StateAwaitsDependency State = "awaits dependency"
+	StateBehind           State = "behind"
+	StateRequiresAction   State = "requires action"
+)
+
+// Row has the columns that decide the state.
+type Row struct {
+	Reason    consumer.Reason
+	Error     string
+	Scheduled bool // next_attempt_at is not null
+}
+
+// State returns the state of r.
+func (r Row) State() State {
+	switch {
+	case r.Reason == consumer.ReasonBehind:
+		return StateBehind
+	case !r.Scheduled:
+		return StateRequiresAction
+	case r.Reason != consumer.ReasonWaiting:
+		return StateRetrying
+	case r.stored().Wait().IsDependency():
+		return StateAwaitsDependency
+	}
+	return StatePostponed
+}
+
+// Cause returns the error of r without the marker of its wait.
+func (r Row) Cause() string { return r.stored().Cause() }
+
+func (r Row) stored() recovery.Stored {
+	return recovery.Stored{Reason: string(r.Reason), Error: r.Error}
+}
+
+// Reasons returns every value of the column reason.
+func Reasons() []consumer.Reason {
+	return []consumer.Reason{
+		consumer.ReasonFailed,
+		consumer.ReasonPermanent,
+		consumer.ReasonMismatch,
+		consumer.ReasonLate,
+		consumer.ReasonBehind,
+		consumer.ReasonWaiting,
+		consumer.ReasonCrash,
+		consumer.ReasonTooLarge,
+		consumer.ReasonUnidentified,
+	}
+}
+
+// HasOnlyWaited is [OnlyWaited] in Go.
+func HasOnlyWaited(reason consumer.Reason) bool {
+	return reason == consumer.ReasonBehind || reason == consumer.ReasonWaiting
+}
+
+// RetryIsRisky reports whether an operator's retry can duplicate an effect or crash a worker.
+// That is assumed of an unknown reason.
+func RetryIsRisky(reason consumer.Reason) bool {
+	handlerFailed := reason == consumer.ReasonFailed || reason == consumer.ReasonPermanent
+	return !handlerFailed && !HasOnlyWaited(reason)
+}
