@@ -96,14 +96,14 @@ func (w retryWatch) outcomeOf(r failures.Record) outcome {
 	case isEvent && r.State == failures.StateUnknown: // a dispatcher deletes the record with the row
 		return outcome{
 			Title: "Published",
-			Text:  "The event was not discarded. Unless its row was deleted with SQL, a dispatcher has published it.",
+			Text:  "The retry has succeeded, unless the event was deleted with SQL.",
 			Tone:  "ok",
 			final: true,
 		}
 	case !isEvent && r.State == failures.StateProcessed:
 		return outcome{
 			Title: "Processed",
-			Text:  "The message was not discarded. Unless its row was deleted with SQL, it has taken effect.",
+			Text:  "The retry has succeeded, unless the message was deleted with SQL.",
 			Tone:  "ok",
 			final: true,
 		}
