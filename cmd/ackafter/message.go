@@ -139,7 +139,7 @@ func isTerminal(w io.Writer) bool {
 func printRecord(t *printer, r failures.Record) {
 	if r.State == failures.StateSetAside {
 		t.linef("%s: set aside, %s", r.ID, operator.Next(r.Message.Summary))
-		t.row(operator.Advice(r.Message.Reason))
+		t.row(operator.AdviceFor(r.Message.Summary))
 		if warning := operator.RetryWarning(r.ID); warning != "" {
 			t.row(warning)
 		}
