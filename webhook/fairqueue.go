@@ -53,7 +53,10 @@ func (q *fairQueue) ack(k *keyQueue) {
 }
 
 func (q *fairQueue) schedule(k *keyQueue) {
-	if !k.hasTurn && len(k.ready) > 0 && (k.key == "" || q.perKey == 0 || k.outstanding < q.perKey) {
+	needsTurn := !k.hasTurn && len(k.ready) > 0
+	limited := k.key != "" && q.perKey != 0
+	atLimit := limited && k.outstanding >= q.perKey
+	if needsTurn && !atLimit {
 		q.turns = append(q.turns, k)
 		k.hasTurn = true
 	}

@@ -125,7 +125,10 @@ func (l *lease) fetch(ctx context.Context) (rows []*row, err error) {
 // for other keys instead, and reserves a quarter of the stream's capacity for them.
 func (l *lease) fetchFairly(ctx context.Context) ([]*row, error) {
 	held, maxRows, maxBytes := l.stream.capacity()
-	if began := time.Now(); l.keyed && l.backlog && maxRows > 0 && began.After(l.nextLookAhead) {
+	began := time.Now()
+	mayHideKeys := l.keyed && l.backlog
+	canLookAhead := maxRows > 0 && began.After(l.nextLookAhead)
+	if mayHideKeys && canLookAhead {
 		rows, err := l.queue.lookAhead(ctx, l.owner, held, (maxRows+1)/2, (maxBytes+1)/2, l.stream.keys())
 		l.nextLookAhead = began.Add(max(l.cfg.Poll/2, 10*time.Since(began))) // it scans the backlog
 		syncutil.Signal(l.wake)

@@ -36,7 +36,7 @@ type twilioVerifier struct{ bases, secrets []string }
 // twilioBases returns baseURL with and without a port. Twilio's products differ in which they sign.
 func twilioBases(baseURL string) ([]string, error) {
 	u, err := url.Parse(baseURL)
-	if err != nil || u.Hostname() == "" || u.RawQuery != "" || (u.Scheme != "https" && u.Scheme != "http") {
+	if err != nil || !isHTTPURL(u) || u.RawQuery != "" {
 		return nil, errors.New("the base URL is not of the form https://host")
 	}
 	other := strings.TrimSuffix(u.Host, ":"+u.Port())
