@@ -5,7 +5,6 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/plaintext"
 )
@@ -43,18 +42,6 @@ func table[T any](t *printer, items []T, none string, titles []any, cells func(T
 	for _, item := range items {
 		t.row(cells(item)...)
 	}
-}
-
-// maxMissingIDError is longer than the error for a missing ID with the most headers that it lists.
-const maxMissingIDError = 2000
-
-// shortError cuts an error for a table cell to n characters. The error for a missing ID stays whole,
-// because it ends with the headers among which the operator will find the ID.
-func shortError(text string, n int) string {
-	if strings.Contains(text, consumer.ErrNoID.Error()) {
-		n = maxMissingIDError
-	}
-	return plaintext.Short(text, n)
 }
 
 // printReport prints r, unless reading it has failed with err.
