@@ -36,13 +36,16 @@ func newFeatureDetector(schema string) featureDetector {
 
 // detect returns the current features. It logs a warning when it first finds one missing.
 func (d featureDetector) detect(ctx context.Context, pool *pgxpool.Pool, log *slog.Logger) (f features, err error) {
-	if f.fingerprint, err = d.fingerprint.On(ctx, pool, log); err != nil {
+	f.fingerprint, err = d.fingerprint.On(ctx, pool, log)
+	if err != nil {
 		return f, err
 	}
-	if f.origin, err = d.origin.On(ctx, pool, log); err != nil {
+	f.origin, err = d.origin.On(ctx, pool, log)
+	if err != nil {
 		return f, err
 	}
-	if f.users, err = d.users.On(ctx, pool, log); err != nil {
+	f.users, err = d.users.On(ctx, pool, log)
+	if err != nil {
 		return f, err
 	}
 	f.uses, err = d.uses.On(ctx, pool, log)
