@@ -40,7 +40,12 @@ func (r Row) State() State {
 }
 
 // Cause returns the error of r without the marker of its wait.
-func (r Row) Cause() string { return r.stored().Cause() }
+func (r Row) Cause() string {
+	if r.Reason != consumer.ReasonWaiting {
+		return r.Error
+	}
+	return r.stored().Cause()
+}
 
 func (r Row) stored() recovery.Stored {
 	return recovery.Stored{Reason: string(r.Reason), Error: r.Error}
