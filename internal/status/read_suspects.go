@@ -3,6 +3,8 @@ package status
 import (
 	"context"
 	"slices"
+
+	"github.com/ackafter/ackafter/consumer"
 )
 
 // suspectSQL finds the message that the most workers have begun and not finished, within the period $2. The first two
@@ -16,12 +18,20 @@ const retrySuspectSQL = `select message_id from (select message_id, unfinished f
 	where subscriber_id = $1::text and next_attempt_at is not null order by next_attempt_at limit 1000) next
 where unfinished >= 2 order by unfinished desc limit 1`
 
+// poisonSQL finds the latest message that was set aside for the reason $3, within the period $2.
+const poisonSQL = `select message_id from (select message_id, last_failed_at from {schema}.failed_messages
+	where subscriber_id = $1::text and reason = $3::text order by failed_at desc limit 100) latest
+where last_failed_at > now() - $2::interval order by last_failed_at desc limit 1`
+
 // suspects looks for a poison message of each subscriber whose workers have crashed. A role that may not
 // read the crash markers only lacks that detail.
 func (r *reader) suspects(ctx context.Context) {
 	for _, sub := range r.status.Subscribers {
 		if !slices.ContainsFunc(sub.Workers, func(w Worker) bool { return w.hasCrashed(r.status.At) }) {
 			continue
+		}
+		if sub.SetAside.RequireAction.N > 0 {
+			r.each(ctx, poisonSQL, []any{sub.Name, crashPeriod, string(consumer.ReasonCrash)}, []any{&sub.poison}, nil)
 		}
 		if sub.SetAside.Retrying.N > 0 {
 			r.each(ctx, retrySuspectSQL, []any{sub.Name}, []any{&sub.Suspect}, nil)
