@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/failedrow"
 )
 
 // suspectSQL finds the message that the most workers have begun and not finished, within the period $2. The first two
@@ -15,8 +16,8 @@ where subscriber_id = $1::text and attempts >= 3 and begun_at > now() - $2::inte
 // retrySuspectSQL is suspectSQL for delayed retries, which run alone from the second attempt. Their lease
 // keeps them among the next that are due.
 const retrySuspectSQL = `select message_id from (select message_id, unfinished from {schema}.failed_messages
-	where subscriber_id = $1::text and next_attempt_at is not null order by next_attempt_at limit 1000) next
-where unfinished >= 2 order by unfinished desc limit 1`
+	where subscriber_id = $1::text and ` + failedrow.Scheduled + ` order by next_attempt_at limit 1000) next
+where ` + failedrow.LeasedAfterCrash + ` order by unfinished desc limit 1`
 
 // poisonSQL finds the latest message that was set aside for the reason $3, within the period $2.
 const poisonSQL = `select message_id from (select message_id, last_failed_at from {schema}.failed_messages
