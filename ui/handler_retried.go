@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"time"
@@ -15,30 +16,32 @@ type retriedRow struct {
 	Outcome outcome
 }
 
+// maxLocationBytes leaves room for the other headers. By default, nginx rejects a response whose headers exceed 4 KiB.
+const maxLocationBytes = 3500
+
 // retriedLink returns the page that shows the outcomes of messages that were retried at the given time.
+// It returns "" if there are none, or too many for a page or a redirect.
 func retriedLink(messages []failures.Match, at time.Time) string {
+	if len(messages) == 0 || len(messages) > pageSize {
+		return ""
+	}
 	query := retriedQuery(at)
 	for _, m := range messages {
 		query.Add("row", rowValue(m.Subscriber, m.ID))
 	}
-	return "retried?" + query.Encode()
+	if location := "retried?" + query.Encode(); len(location) <= maxLocationBytes {
+		return location
+	}
+	return ""
 }
 
 func (h *Handler) retried(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
 	if len(f.Messages) == 0 || len(f.Messages) > pageSize {
 		return badRequest(fmt.Errorf("select from 1 to %d messages", pageSize))
 	}
-	records := make([]failures.Record, len(f.Messages))
-	for i, m := range f.Messages {
-		record, err := h.lookUpRetried(r.Context(), m.Subscriber, m.ID)
-		if err != nil {
-			return err
-		}
-		record.Original = nil // one body at a time in memory
-		if record.Message != nil {
-			record.Message.Body = nil
-		}
-		records[i] = record
+	records, err := h.lookUpAllRetried(r.Context(), f.Messages)
+	if err != nil {
+		return err
 	}
 	watch, err := h.watchRetry(r.Context(), r.URL.Query())
 	if err != nil {
@@ -60,4 +63,38 @@ func (h *Handler) retried(w http.ResponseWriter, r *http.Request, f failures.Fil
 		Data:     rows,
 		Interval: watch.refreshInterval(outcomes...),
 	})
+}
+
+// lookUpAllRetried returns the records of messages, without their bodies. The page refreshes for as long as
+// some are set aside, so it reads all of those with one query.
+func (h *Handler) lookUpAllRetried(ctx context.Context, messages []failures.Match) ([]failures.Record, error) {
+	setAside, err := h.store.List(ctx, failures.Filter{Messages: messages}, failures.ListOptions{Limit: len(messages)})
+	if err != nil {
+		return nil, err
+	}
+	found := map[failures.Match]failures.Record{}
+	for _, m := range setAside.Messages {
+		found[failures.Match{Subscriber: m.Subscriber, ID: m.ID}] = failures.Record{
+			Subscriber: m.Subscriber,
+			ID:         m.ID,
+			State:      failures.StateSetAside,
+			Message:    &failures.Message{Summary: m},
+		}
+	}
+	records := make([]failures.Record, len(messages))
+	for i, m := range messages {
+		record, ok := found[m]
+		if !ok {
+			record, err = h.lookUpRetried(ctx, m.Subscriber, m.ID)
+			if err != nil {
+				return nil, err
+			}
+		}
+		record.Original = nil // one body at a time in memory
+		if record.Message != nil {
+			record.Message.Body = nil
+		}
+		records[i] = record
+	}
+	return records, nil
 }

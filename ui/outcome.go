@@ -62,14 +62,19 @@ func (h *Handler) lookUpRetried(ctx context.Context, subscriber, id string) (fai
 
 // refreshInterval returns how soon a page with these outcomes refreshes, or zero if it need not.
 func (w retryWatch) refreshInterval(outcomes ...outcome) time.Duration {
-	const quickPeriod = 30 * time.Second // most retries end within it
+	const (
+		quickPeriod    = 30 * time.Second // most retries end within it
+		attendedPeriod = 10 * time.Minute // after it, the tab has probably been forgotten
+	)
 	switch {
 	case !slices.ContainsFunc(outcomes, func(o outcome) bool { return !o.final }):
 		return 0
 	case w.now.Sub(w.retried) < quickPeriod:
 		return time.Second
+	case w.now.Sub(w.retried) < attendedPeriod:
+		return refreshInterval
 	}
-	return refreshInterval
+	return time.Minute
 }
 
 // wasDiscarded also recognizes a message whose discarded copy has expired.
