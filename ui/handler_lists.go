@@ -77,7 +77,7 @@ func (h *Handler) causes(ctx context.Context, f failures.Filter, groups []failur
 	}
 	causes := make([]cause, len(found))
 	for i, c := range found {
-		causes[i] = cause{Cause: c, Error: c.Signature}
+		causes[i] = cause{Cause: c, Error: operator.Pattern(c.Signature)}
 		if !operator.IsMissingID(c.Signature) {
 			continue
 		}
