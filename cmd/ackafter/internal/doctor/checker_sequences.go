@@ -29,7 +29,7 @@ func (c *checker) sequences(ctx context.Context) error {
 		}
 	}
 	if len(checked) > 0 {
-		c.addf(OK, "new rows sort after existing ones in %s", checked)
+		c.addf(OK, "messages keep their order: no sequence is cached or behind its rows in the tables %s", checked)
 	}
 	return errors.Join(errs...)
 }
