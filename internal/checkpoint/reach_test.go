@@ -51,7 +51,11 @@ func TestUnreachedOffsets(t *testing.T) {
 	require.Zero(t, unreachedOffsets(Assignment{Committed: 10}, Record{Offset: 5}, 20, false), "after a crash")
 	require.Zero(t, unreachedOffsets(stopped, Record{Rewind: Rewind{}.becomeGapWaiting("")}, 20, false), "after a gap")
 
+	cautious := Record{Offset: 10, Rewind: Rewind{}.becomeReplaying(15, "", replay.Offsets{})}
+	require.Equal(t, replay.Offsets{First: 15, End: 20}, unreachedOffsets(stopped, cautious, 20, false), "during the replay of a known loss")
+
 	record := Record{Rewind: Rewind{}.becomeReplaying(20, "", want)}
+	require.Equal(t, want, unreachedOffsets(stopped, record, 20, false), "during the replay of a switchover")
 	require.True(t, record.replayExplains(12))
 	require.False(t, record.replayExplains(13), "these offsets have run since")
 }
