@@ -13,7 +13,7 @@ func TestStoredFormOfEachTransition(t *testing.T) {
 	t.Parallel()
 	never := Columns{From: -1}.Decode()
 	replayed := Columns{From: 30}.Decode()
-	gap := never.becomeGapWaiting("lost")
+	gap := never.becomeGapWaiting(15, "lost")
 	for name, c := range map[string]struct {
 		got   Rewind
 		state State
@@ -22,8 +22,8 @@ func TestStoredFormOfEachTransition(t *testing.T) {
 		"waiting":                    {never.becomeWaiting(20, "old"), Waiting, Columns{"waiting", 20, "old"}},
 		"a replay":                   {never.becomeReplaying(20, "read", replay.Offsets{}), Replaying, Columns{"started", 20, "read"}},
 		"a replay within an old one": {replayed.becomeReplaying(20, "read", replay.Offsets{}), Replaying, Columns{"started", 30, "read"}},
-		"a gap":                      {gap, GapWaiting, Columns{"started", 9223372036854775807, "lost"}},
-		"a replay during a gap":      {gap.becomeReplaying(20, "read", replay.Offsets{}), GapWaiting, Columns{"started", OpenEnd, "read"}},
+		"a gap":                      {gap, GapWaiting, Columns{"started", 9223372036854775807, "lost; the log ended before offset 15"}},
+		"a replay during a gap":      {gap.becomeReplaying(20, "read", replay.Offsets{}), GapWaiting, Columns{"started", OpenEnd, "read; the log ended before offset 20"}},
 		"nothing to read":            {never.becomeNormal(20, ""), Normal, Columns{"", 20, ""}},
 		"nothing to read, once more": {replayed.becomeNormal(20, ""), Normal, Columns{"", 30, ""}},
 	} {
@@ -48,8 +48,11 @@ func TestStateOfALaterReleaseHoldsTimers(t *testing.T) {
 }
 
 func FuzzUnreached(f *testing.F) {
+	f.Add("; the log ended before offset 9")
 	f.Add("; no worker had reached offsets 1 to 2")
 	f.Fuzz(func(t *testing.T, group string) {
-		require.Zero(t, decodeUnreached(describe(Partition{Group: group}, 0, 5)+" are read again"))
+		note := describe(Partition{Group: group}, 0, 5) + " are read again"
+		require.Zero(t, decodeUnreached(note))
+		require.Negative(t, decodeLogEnd(note))
 	})
 }

@@ -49,7 +49,7 @@ func TestUnreachedOffsets(t *testing.T) {
 	require.Zero(t, unreachedOffsets(stopped, Record{Offset: 5}, 20, true), "after a known loss")
 	require.Equal(t, want, unreachedOffsets(Assignment{Committed: 12, Drained: true}, Record{Offset: 5}, 20, true))
 	require.Zero(t, unreachedOffsets(Assignment{Committed: 10}, Record{Offset: 5}, 20, false), "after a crash")
-	require.Zero(t, unreachedOffsets(stopped, Record{Rewind: Rewind{}.becomeGapWaiting("")}, 20, false), "after a gap")
+	require.Zero(t, unreachedOffsets(stopped, Record{Rewind: Rewind{}.becomeGapWaiting(15, "")}, 20, false), "after a gap")
 
 	cautious := Record{Offset: 10, Rewind: Rewind{}.becomeReplaying(15, "", replay.Offsets{})}
 	require.Equal(t, replay.Offsets{First: 15, End: 20}, unreachedOffsets(stopped, cautious, 20, false), "during the replay of a known loss")
