@@ -1,6 +1,7 @@
 package failedrow_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -40,6 +41,12 @@ select 'billing', id, reason, error, 1, unfinished, now() + delay, '', '', '{}',
 	is := func(state failedrow.State) func(row) bool {
 		return func(r row) bool { return r.State() == state }
 	}
+	waitsAs := func(waits ...recovery.Wait) func(row) bool {
+		return func(r row) bool {
+			stored := recovery.Stored{Reason: string(r.Reason), Error: r.Error, Attempts: 1}
+			return r.Scheduled && slices.Contains(waits, stored.Wait())
+		}
+	}
 	otherStates := failedrow.Behind + " or " + failedrow.RequiresAction + " or " + failedrow.Postponed + " or " + failedrow.AwaitsDependency
 	for condition, inGo := range map[string]func(row) bool{
 		failedrow.Behind:            is(failedrow.StateBehind),
@@ -47,6 +54,9 @@ select 'billing', id, reason, error, 1, unfinished, now() + delay, '', '', '{}',
 		failedrow.Postponed:         is(failedrow.StatePostponed),
 		failedrow.AwaitsDependency:  is(failedrow.StateAwaitsDependency),
 		"not (" + otherStates + ")": is(failedrow.StateRetrying),
+
+		failedrow.BeganPostponed: waitsAs(recovery.Postponed, recovery.PostponedDependency),
+		failedrow.BeganInOutage:  waitsAs(recovery.Dependency),
 
 		failedrow.BehindAsRange: is(failedrow.StateBehind),
 		failedrow.NotBehind:     func(r row) bool { return r.State() != failedrow.StateBehind },
