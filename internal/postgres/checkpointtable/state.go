@@ -1,5 +1,7 @@
 package checkpointtable
 
+import "github.com/ackafter/ackafter/internal/checkpoint"
+
 // This file has the states of checkpoint.State in SQL, and the transitions that the database computes.
 // checkpoint.Columns describes how the states are stored.
 
@@ -24,6 +26,10 @@ const CommittedSQL = `rewind_from`
 // openEndSQL is checkpoint.OpenEnd.
 const openEndSQL = "9223372036854775807"
 
+// noteWithoutUnreachedSQL is the note without its unreached offsets. The rest must stay, because the note of
+// a skipped gap has the end of the log.
+const noteWithoutUnreachedSQL = `pg_catalog.split_part(rewind_note, '` + checkpoint.UnreachedPrefix + `', 1)`
+
 // These are assignments.
 const (
 	// closeEndSQL replaces an open end with the offset reached by now.
@@ -35,9 +41,9 @@ const (
 	advanceStateSQL = `rewind_state = case when c.` + startedSQL + ` and given.next_offset < c.rewind_from then 'started' else '' end`
 
 	// ExtendReplaySQL is for a declared restore. The stored retries of a Normal row may have run like any other
-	// message, so its last replay grows to the checkpoint, and loses the note with its unreached offsets.
+	// message, so its last replay grows to the checkpoint, and loses its unreached offsets.
 	ExtendReplaySQL = `rewind_from = case rewind_state when '' then greatest(rewind_from, next_offset) else rewind_from end,
-	rewind_note = case rewind_state when '' then null else rewind_note end`
+	rewind_note = case rewind_state when '' then ` + noteWithoutUnreachedSQL + ` else rewind_note end`
 )
 
 // A Transition is an operator's change of state, in SQL. Both parts refer to the row c as it was before, and to

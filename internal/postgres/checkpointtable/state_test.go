@@ -62,3 +62,30 @@ select *, '', '', '', 0, 10, 3, 6 from (values
 		}
 	}
 }
+
+// An operator may skip the gap of one consumer, and confirm that of another while the first is catching up.
+func TestReplayOfAnotherPartitionForgetsOnlyUnreachedOffsets(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	db := pgtest.New(t)
+	db.MustExec(t, `insert into %s.checkpoints (subscriber_id, rewind_state, rewind_from, rewind_note, group_id, topic, topic_id, partition, series, next_offset)
+select *, 'shop', 'orders', '', 0, 1, 10 from (values
+	('skipped', '', 6, 'may be lost; the log ended before offset 20'),
+	('switched', '', 6, 'read again; no worker had reached offsets 3 to 5'),
+	('confirmed', 'confirmed', 10, '')
+) states`)
+	orders := checkpoint.Partition{Group: "shop", Topic: "orders"}
+	store := checkpointtable.Store{Table: checkpointtable.New(db.Pool, db.Schema), Subscriber: "confirmed"}
+	server, records, err := store.Load(ctx, []checkpoint.Partition{orders})
+	require.NoError(t, err)
+	replaying := records[orders]
+	replaying.Rewind = checkpoint.Columns{State: "started", From: 20, Note: "read again"}.Decode()
+	require.NoError(t, store.SetRewind(ctx, server, orders, records[orders], replaying))
+
+	rows, err := checkpointtable.Read(ctx, acquire(t, db).Conn(), db.Schema)
+	require.NoError(t, err)
+	ranges := checkpoint.Ranges(rows)
+	require.EqualValues(t, 20, ranges["skipped"].Ends["orders/0"], "the backlog behind the gap may have run before")
+	require.EqualValues(t, 10, ranges["switched"].Ends["orders/0"])
+	require.Zero(t, ranges["switched"].Unreached["orders/0"])
+}
