@@ -75,6 +75,9 @@ func (s *shop) routine(begin, end func()) {
 	stopTraffic()
 	traffic.Wait()
 
+	// The commits end a replay. A timer that is due before then also waits for the retry of an interrupted
+	// call, which takes 90 seconds.
+	s.awaitCommits()
 	s.audit()
 	s.t.Logf("of %d messages, these are left for an operator: %q", len(s.sent), s.setAside())
 	require.LessOrEqual(s.t, len(s.setAside()), partitions)
