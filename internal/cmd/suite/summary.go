@@ -132,7 +132,7 @@ func (s *summary) printLeftToAll() {
 	fmt.Fprintln(s.out, "\tthe race detector and the other modules")
 	fmt.Fprintln(s.out, "\tthe system, interop and documentation tests in test/, the examples and the development tools")
 	if dirs := slices.Sorted(maps.Keys(s.totals.LeftToAll)); len(dirs) > 0 {
-		fmt.Fprintln(s.out, "\tthe tests that need PgBouncer or a private broker, in", strings.Join(dirs, ", "))
+		fmt.Fprintln(s.out, "\tfurther variants, and the tests that need PgBouncer or a private broker, in", strings.Join(dirs, ", "))
 	}
 }
 

@@ -24,7 +24,7 @@ func Variants[T any](nth int, all []T) []T {
 
 // The reasons for leaving a test to a longer command. They are the only skips that CI allows.
 const (
-	LeftToAll  = "needs a program other than PostgreSQL; make test-all runs it"
+	LeftToAll  = "is a further variant, or needs a program other than PostgreSQL; make test-all runs it"
 	LeftToFull = "slow; make test-full runs it"
 )
 
@@ -33,6 +33,14 @@ const QuickVariable = "ACKAFTER_QUICK"
 
 // Quick reports whether the test runs as part of make test.
 func Quick() bool { return os.Getenv(QuickVariable) != "" }
+
+// SkipIfQuick leaves a test, or a further variant of one, to make test-all.
+func SkipIfQuick(t *testing.T) {
+	t.Helper()
+	if Quick() {
+		t.Skip(LeftToAll)
+	}
+}
 
 // SkipUnlessFull leaves a slow test to a [Full] run. Every guarantee must keep a test that does not call it.
 func SkipUnlessFull(t *testing.T) {
