@@ -17,9 +17,9 @@ const (
 	keyLevel   attribute.Key = "ackafter.level"
 )
 
-// WatchStatus reports the findings of `ackafter status`, and each subscriber's workers and backlog, until
-// the registration is unregistered. They cover all processes of the schema, so one or two processes
-// are enough to report them. A nil provider means the global one. It returns an error if pool is nil or
+// WatchStatus reports the findings of `ackafter status`, and each subscriber's workers, backlog and last
+// success, until the registration is unregistered. They cover all processes of the schema, so one or two
+// processes are enough to report them. A nil provider means the global one. It returns an error if pool is nil or
 // cfg is invalid. Unlike in [WatchTables], a zero cfg.Interval means 5 s. With more than 100 workers it
 // grows in proportion, so that the load on the database stays the same if every process reports.
 //
@@ -30,10 +30,11 @@ func WatchStatus(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesCo
 		return nil, err
 	}
 	g := statusGauges{
-		problem: w.gauge("ackafter.problem", "", "1 for each finding of ackafter status that needs attention."),
-		workers: w.gauge("ackafter.workers", "", "Workers with a current heartbeat."),
-		backlog: w.gauge("ackafter.backlog", "", "Messages that wait at the broker."),
-		outbox:  w.gauge("ackafter.outbox.size", "", "Events that wait for a dispatcher. Counting stops at 100,000."),
+		problem:     w.gauge("ackafter.problem", "", "1 for each finding of ackafter status that needs attention."),
+		workers:     w.gauge("ackafter.workers", "", "Workers with a current heartbeat."),
+		backlog:     w.gauge("ackafter.backlog", "", "Messages that wait at the broker."),
+		outbox:      w.gauge("ackafter.outbox.size", "", "Events that wait for a dispatcher. Counting stops at 100,000."),
+		lastSuccess: w.gauge("ackafter.last_success.timestamp", "s", "Unix time at which a handler or publisher last succeeded."),
 	}
 	readable := w.gauge("ackafter.status.readable", "", "1 if the last reading of the status succeeded.")
 	return w.register(readable, func(ctx context.Context) ([]sample, error) {
@@ -61,7 +62,7 @@ func intervalFor(s *status.Status) time.Duration {
 	return max(statusInterval, time.Duration(workers)*intervalPerWorker)
 }
 
-type statusGauges struct{ problem, workers, backlog, outbox metric.Float64Observable }
+type statusGauges struct{ problem, workers, backlog, outbox, lastSuccess metric.Float64Observable }
 
 func (g statusGauges) samples(s *status.Status) (all []sample) {
 	add := func(instrument metric.Float64Observable, value int64, attributes ...attribute.KeyValue) {
@@ -78,6 +79,9 @@ func (g statusGauges) samples(s *status.Status) (all []sample) {
 		}
 		if sub.Lag != nil {
 			add(g.backlog, *sub.Lag, keySubscriber.String(sub.Name))
+		}
+		if !sub.LastSuccess.IsZero() && !sub.Unreported {
+			add(g.lastSuccess, sub.LastSuccess.Unix(), keySubscriber.String(sub.Name))
 		}
 		if destination, ok := status.Destination(sub.Name); ok {
 			add(g.outbox, sub.Waiting.N, keyOutbox.String(destination))

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -53,6 +54,18 @@ func TestStatusDistinguishesHowWorkersEnded(t *testing.T) {
 
 	s.run(0, "retire billing")
 	s.requireOutput(0, "status", "Nothing needs attention")
+}
+
+func TestStatusShowsBlockedMessagesAndTheLastSuccess(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	succeeded := (3*time.Hour + time.Minute).Seconds()
+	s.addWorker("a", "0 s", heartbeat.Report{Sample: heartbeat.Sample{State: "running"}, NextSeconds: 3600, SucceededSeconds: &succeeded})
+	s.MustExec(t, `with claimed as (insert into %s.processed_messages (subscriber_id, message_id)
+	select 'billing', i from generate_series(1, 7) i returning subscriber_id, message_id)
+insert into %s.failed_messages (subscriber_id, message_id, reason, error, attempts, message_type, topic, header_keys, header_values, position)
+select subscriber_id, message_id, 'behind', '', 0, '', '', '{}', '{}', '' from claimed`)
+	require.Regexp(t, `BLOCKED +LAST SUCCESS\nbilling .* 7 +3h ago`, s.run(0, "status"))
+	s.requireOutput(0, "status --json", `"last_success": "`)
 }
 
 func TestStatusAddsUpASharedQueueOnce(t *testing.T) {

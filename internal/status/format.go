@@ -100,11 +100,11 @@ func (s *Subscriber) State() string {
 }
 
 // Figures are the columns of a subscriber that may be unknown, formatted for display.
-type Figures struct{ Workers, Rate, Lag, Delay, Failing string }
+type Figures struct{ Workers, Rate, Lag, Delay, Failing, LastSuccess string }
 
 // Figures formats the figures of s. Delay names the partition if only one is late.
 func (s *Subscriber) Figures() Figures {
-	f := Figures{Workers: "unknown", Rate: "-", Lag: "-", Delay: "-", Failing: "-"}
+	f := Figures{Workers: "unknown", Rate: "-", Lag: "-", Delay: "-", Failing: "-", LastSuccess: "-"}
 	if !s.Unknown() {
 		f.Workers = Number(int64(s.Running))
 	}
@@ -118,6 +118,9 @@ func (s *Subscriber) Figures() Figures {
 	}
 	if s.Lag != nil {
 		f.Lag = Number(*s.Lag)
+	}
+	if !s.LastSuccess.IsZero() && !s.Unreported {
+		f.LastSuccess = Span(s.readAt.Sub(s.LastSuccess)) + " ago"
 	}
 	return f
 }

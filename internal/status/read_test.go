@@ -150,3 +150,20 @@ create role viewer; grant usage on schema %s to viewer; grant select on all tabl
 	require.Positive(t, pages)
 	require.LessOrEqual(t, pages, 2, "the empty pages are skipped")
 }
+
+func TestLastSuccessOutlivesItsWorker(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.MustExec(t, workerRow("billing", "-4 h", `"state": "stopped", "succeeded_seconds": 60`))
+	db.MustExec(t, workerRow("billing", "-3 h", `"state": "stopped", "succeeded_seconds": 60`))
+	db.MustExec(t, workerRow("billing", "-2 h", `"state": "stopped"`))
+	beat := heartbeat.Beat{Identity: heartbeat.Identity{Subscriber: "billing", ID: "new"}, Expire: true}
+	_, err := workertable.New(db.Pool, db.Schema).Exchange(t.Context(), beat)
+	require.NoError(t, err)
+
+	s := mustRead(t, db.Pool, db.Schema)
+	billing := s.Find("billing")
+	require.Len(t, billing.Workers, 2, "the new worker, and the one with the last success")
+	require.WithinDuration(t, s.At.Add(-181*time.Minute), billing.LastSuccess, 30*time.Second)
+	require.Equal(t, "3h ago", billing.Figures().LastSuccess)
+}
