@@ -37,7 +37,8 @@ type Outcome struct {
 	// Err is nil if the transaction is known to be committed.
 	Err error
 	// Commit is the time from the handler's return to the commit's response, including queued
-	// statements and the next claim in the same round trip. It is zero if Err is not nil.
+	// statements and the next claim in the same round trip. It also includes the functions of
+	// inbox.AfterCommit. It is zero if Err is not nil.
 	Commit time.Duration
 }
 

@@ -248,6 +248,7 @@ func exerciseMode(t *testing.T, db *pgtest.DB, mode pgx.QueryExecMode) {
 	require.NoError(t, err)
 	require.Equal(t, verdicts(consumer.Processed), got)
 	b.requireEffects(6)
+	b.requireAfterCommitFollowsSavepoints()
 }
 
 func TestLongLockTimeout(t *testing.T) {

@@ -36,7 +36,8 @@ type Config struct {
 
 	// CommitTimeout bounds each commit and rollback, even during shutdown. After a timeout the messages
 	// are claimed again to learn the outcome. A commit that carries statements from [Queue] instead gets
-	// the rest of consumer.Config.HandlerTimeout, which is then at least as long. Zero means 10 s.
+	// the rest of consumer.Config.HandlerTimeout, which is then at least as long. The functions of
+	// [AfterCommit] get the same time again. Zero means 10 s.
 	CommitTimeout time.Duration
 
 	// IdleTimeout makes the server end a handler's transaction that is idle for this long, so that a

@@ -34,6 +34,9 @@
 //	stream_replayed          all messages are delivered again at the end
 //	reordered_across_keys    messages overtake those with other keys
 //
+// The functions of inbox.AfterCommit run too, and their HTTP requests need no key. A crash can skip them, so
+// list any table that they write in Case.Ignore.
+//
 // Use [Work] to unit-test a handler inside your own transaction. To test a whole worker, feed it from
 // brokers/memory and assert on the results with [Inbox]. Package faultproxy injects network faults.
 //

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/aftercommit"
 	"github.com/ackafter/ackafter/internal/operation/origin"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox/goroutines"
@@ -177,7 +178,7 @@ func (tr *tracer) invocationOf(ctx context.Context, conn *pgx.Conn, sql string, 
 func (tr *tracer) sent(ctx context.Context, conn *pgx.Conn, sql string) {
 	_, _, by := goroutines.Current()
 	inv := tr.invocationOf(ctx, conn, sql, by)
-	if inv == nil || strings.HasPrefix(sql, settingPrefix) {
+	if inv == nil || strings.HasPrefix(sql, settingPrefix) || aftercommit.Running(ctx) {
 		return
 	}
 	s := inv.Record(conn, sql)

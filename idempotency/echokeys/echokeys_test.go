@@ -1,6 +1,7 @@
 package echokeys_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/idempotency/echokeys"
+	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
@@ -76,8 +78,10 @@ func TestMiddleware(t *testing.T) {
 		"rollback":     {func(c echo.Context) error { _ = exec(c.Request(), "select 1/0"); return c.String(200, "paid") }, `^500 application/problem`, 0},
 		"deadlock":     {func(c echo.Context) error { return exec(c.Request(), deadlock) }, `^503`, 0},
 	} {
+		afterCommit := 0
 		router.POST("/"+name+"/:to", func(c echo.Context) error {
 			require.NoError(t, exec(c.Request(), db.SQL(`insert into %s.payments values ($1)`), name))
+			require.NoError(t, inbox.AfterCommit(c.Request().Context(), func(context.Context) { afterCommit++ }))
 			return test.handler(c)
 		})
 		first, retry := send(router, "POST", name, name), send(router, "POST", name, name)
@@ -87,6 +91,7 @@ func TestMiddleware(t *testing.T) {
 		assert.Equal(t, fmt.Sprint(first.Code, first.Header(), first.Body), fmt.Sprint(retry.Code, retry.Header(), retry.Body), name)
 		assert.Equal(t, 400, send(router, "POST", name, "").Code, name)
 		assert.Equal(t, test.rows, db.Int(t, `select count(*) from %s.payments where payee = $1`, name), name)
+		assert.Equal(t, test.rows, afterCommit, name)
 	}
 	router.GET("/read/:to", func(c echo.Context) error { return c.NoContent(204) })
 	require.Equal(t, 204, send(router, "GET", "read", "").Code)

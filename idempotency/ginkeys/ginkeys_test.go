@@ -1,6 +1,7 @@
 package ginkeys_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/idempotency/ginkeys"
+	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
@@ -71,8 +73,10 @@ func TestMiddleware(t *testing.T) {
 		"rollback":     {func(c *gin.Context) { c.String(200, "paid"); _ = exec(c.Request, "select 1/0") }, `^500 application/problem`, 0},
 		"deadlock":     {func(c *gin.Context) { _ = c.Error(exec(c.Request, deadlock)) }, `^503`, 0},
 	} {
+		afterCommit := 0
 		router.POST("/"+name+"/:to", func(c *gin.Context) {
 			require.NoError(t, exec(c.Request, db.SQL(`insert into %s.payments values ($1)`), name))
+			require.NoError(t, inbox.AfterCommit(c.Request.Context(), func(context.Context) { afterCommit++ }))
 		}, test.handler)
 		first, retry := send(router, "POST", name, name), send(router, "POST", name, name)
 		assert.Regexp(t, test.want, fmt.Sprint(first.Code, " ", first.Header().Get("Content-Type"), " ", first.Body), name)
@@ -81,6 +85,7 @@ func TestMiddleware(t *testing.T) {
 		assert.Equal(t, fmt.Sprint(first.Code, first.Header(), first.Body), fmt.Sprint(retry.Code, retry.Header(), retry.Body), name)
 		assert.Equal(t, 400, send(router, "POST", name, "").Code, name)
 		assert.Equal(t, test.rows, db.Int(t, `select count(*) from %s.payments where payee = $1`, name), name)
+		assert.Equal(t, test.rows, afterCommit, name)
 	}
 	router.GET("/read/:to", func(c *gin.Context) { c.Status(204) })
 	require.Equal(t, 204, send(router, "GET", "read", "").Code)

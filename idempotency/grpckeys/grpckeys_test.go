@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/idempotency/grpckeys"
+	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
@@ -40,6 +42,8 @@ type server struct {
 	db    *pgtest.DB
 	conn  *grpc.ClientConn
 	keyed grpc.UnaryServerInterceptor
+
+	afterCommit atomic.Int32 // calls of the handlers' functions
 }
 
 func newServer(t *testing.T, cfg grpckeys.Config) *server {
@@ -79,6 +83,7 @@ func (s *server) handle(ctx context.Context, request any) (any, error) {
 	}
 	err := errors.Join(
 		keyed.Tx.QueryRow(ctx, s.db.SQL(`insert into %s.payments (payee) values ($1) returning id`), payee).Scan(&receipt.Value),
+		inbox.AfterCommit(ctx, func(context.Context) { s.afterCommit.Add(1) }),
 		grpc.SendHeader(ctx, metadata.Pairs("fee-bin", "\x00\xff")),
 		grpc.SetTrailer(ctx, metadata.Pairs("cost", "1", "session-token", "secret")))
 	switch payee {
@@ -129,6 +134,7 @@ func TestReplay(t *testing.T) {
 	}
 	require.Equal(t, codes.InvalidArgument, s.pay("alice", "carol", "bob").status.Code())
 	require.Equal(t, 2, s.db.Int(t, `select count(*) from %s.payments`))
+	require.EqualValues(t, 2, s.afterCommit.Load())
 }
 
 func TestErrorsRollBack(t *testing.T) {
@@ -141,6 +147,7 @@ func TestErrorsRollBack(t *testing.T) {
 	require.Equal(t, codes.InvalidArgument, s.pay("alice", "bob", "k", "l").status.Code())
 	require.NoError(t, s.conn.Invoke(t.Context(), "/shop.Shop/Get", &PayRequest{}, &Receipt{}))
 	require.Zero(t, s.db.Int(t, `select count(*) from %s.payments`))
+	require.Zero(t, s.afterCommit.Load())
 }
 
 func TestOptionalKeyFromAField(t *testing.T) {

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"flag"
+	"log"
 	"os"
 	"testing"
 	"time"
@@ -20,6 +21,12 @@ const tick = 20 * time.Millisecond
 func TestMain(m *testing.M) {
 	if os.Getenv(childVariable) != "" {
 		os.Exit(childMain())
+	}
+	if schema := os.Getenv(cachingSchemaVariable); schema != "" {
+		if err := cachingService(schema); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
 	testmain.Need("DATABASE_URL", "AMQP_URL", "KAFKA_BROKERS")
 	raiseParallelism()

@@ -24,8 +24,8 @@ type Call[M any] struct {
 	Current atomic.Pointer[M] // may change while the call runs
 	Batch   []*M              // all messages, if the current one is unknown
 
-	deadline time.Time
-	exited   bool
+	started, deadline time.Time
+	exited            bool
 }
 
 // Info describes a call at one moment.
@@ -35,17 +35,22 @@ type Info[M any] struct {
 	Started, Deadline time.Time
 }
 
-func (s *Set[M]) info(c *Call[M]) Info[M] {
-	return Info[M]{c.Name, c.Current.Load(), c.deadline.Add(-s.Timeout), c.deadline}
+func (c *Call[M]) info() Info[M] {
+	return Info[M]{c.Name, c.Current.Load(), c.started, c.deadline}
 }
 
 // Begin adds c to the set.
 func (s *Set[M]) Begin(c *Call[M], deadline time.Time) {
+	s.add(c, deadline.Add(-s.Timeout), deadline)
+}
+
+func (s *Set[M]) add(c *Call[M], started, deadline time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.calls == nil {
 		s.calls = map[*Call[M]]struct{}{}
 	}
+	c.started = started
 	c.deadline = deadline
 	s.calls[c] = struct{}{}
 }
@@ -63,9 +68,14 @@ func (s *Set[M]) End(c *Call[M], returned bool) {
 
 // Track adds a call that starts now with a copy of m, and returns a function that removes it.
 func (s *Set[M]) Track(name string, m M) (end func()) {
+	return s.TrackUntil(name, m, time.Now().Add(s.Timeout))
+}
+
+// TrackUntil is like Track for a call whose deadline does not follow from Timeout.
+func (s *Set[M]) TrackUntil(name string, m M, deadline time.Time) (end func()) {
 	c := &Call[M]{Name: name}
 	c.Current.Store(&m)
-	s.Begin(c, time.Now().Add(s.Timeout))
+	s.add(c, time.Now(), deadline)
 	return func() { s.End(c, true) }
 }
 
@@ -96,8 +106,8 @@ func (s *Set[M]) Oldest() (oldest Info[M], ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.calls {
-		if !ok || c.deadline.Before(oldest.Deadline) {
-			oldest = s.info(c)
+		if !ok || c.started.Before(oldest.Started) {
+			oldest = c.info()
 			ok = true
 		}
 	}
@@ -111,7 +121,7 @@ func (s *Set[M]) Overdue(limit int) []Info[M] {
 	var all []Info[M]
 	for c := range s.calls {
 		if !c.exited && time.Since(c.deadline) >= s.Grace {
-			all = append(all, s.info(c))
+			all = append(all, c.info())
 		}
 	}
 	slices.SortFunc(all, func(a, b Info[M]) int { return a.Deadline.Compare(b.Deadline) })

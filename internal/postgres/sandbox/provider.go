@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/aftercommit"
 	"github.com/ackafter/ackafter/internal/postgres/fence"
 )
 
@@ -41,9 +42,11 @@ type Call struct {
 const KeyHeader = "Idempotency-Key"
 
 // NeedsKey reports whether a retry could repeat the effect of c. HTTP defines the methods other than POST
-// and PATCH as idempotent, and a step without keys does not repeat its call.
+// and PATCH as idempotent, and a step without keys does not repeat its call. A function of inbox.AfterCommit
+// is not retried.
 func (c Call) NeedsKey() bool {
-	return (c.Method == http.MethodPost || c.Method == http.MethodPatch) && !c.Step.WithoutKeys
+	atMostOnce := c.Step.WithoutKeys || aftercommit.Running(c.Context())
+	return (c.Method == http.MethodPost || c.Method == http.MethodPatch) && !atMostOnce
 }
 
 // Mentions reports whether the URL, the headers or the body of c contain id. It is false for an empty id.

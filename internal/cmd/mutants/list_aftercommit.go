@@ -1,0 +1,14 @@
+package main
+
+var afterCommitMutants = []mutant{
+	{"after commit: a function follows a failed commit", "inbox/session.go",
+		"c, done); err != nil {", "c, done); err != nil {\n\t\ts.conn.Committed(ctx, done.AfterCommit, nil)", "./test/e2e", "CacheAndCounter"},
+	{"after commit: a function survives the rollback of its savepoint", "internal/postgres/txguard/aftercommit.go",
+		"if remains[c.mark] {", "if remains[\"\"] {", "./inbox", "AfterCommitIsUndone"},
+	{"after commit: a failed message of a committed batch keeps its function", "internal/postgres/txguard/guard.go",
+		"g.atCommit.callbacks = g.atCommit.callbacks[:g.turn.earlierCallbacks]", "", "./inbox", "AfterCommitIgnoresAFailedMessage"},
+	{"after commit: a goroutine of a failed handler registers a function", "internal/postgres/txguard/aftercommit.go",
+		"return h == nil || h.MessageID() == g.turn.message.ID", "return true", "./inbox", "AfterCommitIgnoresAFailedMessage"},
+	{"after commit: a function follows a stored error response", "idempotency/transaction.go",
+		"if t.cfg.commits(answer.Status) {\n\t\tt.conn.Committed", "if true {\n\t\tt.conn.Committed", "./idempotency", "AfterCommit"},
+}
