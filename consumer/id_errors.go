@@ -10,8 +10,11 @@ import (
 // The runner's error for a missing ID is one line, and quotes no ordinary header name. Operators see errors
 // grouped by their first line, with * in place of quoted text.
 
+// messageIDSetting names Config.MessageID for a reader who may know only ackafter.Config.
+const messageIDSetting = "consumer.Config.MessageID, in an app through Consumer.Configure"
+
 // errEmptyID is the error for an ID that is the empty string.
-var errEmptyID = fmt.Errorf("%w: it is empty; let the producer set one, or choose another Config.MessageID", ErrNoID)
+var errEmptyID = fmt.Errorf("%w: it is empty; let the producer set one, or choose another "+messageIDSetting, ErrNoID)
 
 // missingHeadersError reports that a message has none of the headers that could hold its ID.
 type missingHeadersError struct{ names []string }
@@ -36,7 +39,7 @@ func (e *noIDError) Error() string {
 		}
 	}
 	if len(missing) > 0 {
-		causes = append(causes, "send the header "+listHeaders(missing, " or ")+", or set Config.MessageID")
+		causes = append(causes, "send the header "+listHeaders(missing, " or ")+", or set "+messageIDSetting)
 	}
 	if len(causes) == 0 {
 		return errEmptyID.Error()
@@ -67,7 +70,7 @@ func idHint(m *Message, err error) string {
 	case len(names) > 0:
 		return " (it has the headers " + listHeaders(names, ", ") + ")"
 	case m.Body == nil && m.ID == "":
-		return " (it is a tombstone without headers: let Config.MessageID use PositionID for those; see docs/messages.md)"
+		return " (it is a tombstone without headers: let consumer.Config.MessageID use PositionID for those; see docs/messages.md)"
 	case errors.As(err, new(*missingHeadersError)):
 		return " (it has no headers)"
 	}

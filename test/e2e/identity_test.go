@@ -59,7 +59,7 @@ func TestUnidentifiedIsSetAside(t *testing.T) {
 		says    string
 	}{
 		"none":                 {amqp.Publishing{}, nil, "it is empty; let the producer set one"},
-		"no header":            {amqp.Publishing{MessageId: "m"}, header, "send the header id, or set Config.MessageID"},
+		"no header":            {amqp.Publishing{MessageId: "m"}, header, "send the header id, or set consumer.Config.MessageID"},
 		"empty":                {amqp.Publishing{Headers: amqp.Table{"id": ""}}, header, "it is empty; let the producer set one"},
 		"void":                 {amqp.Publishing{Headers: amqp.Table{"id": nil}}, header, "it is empty; let the producer set one"},
 		"NUL":                  {amqp.Publishing{MessageId: "a\x00b"}, nil, "it holds a NUL byte"},
