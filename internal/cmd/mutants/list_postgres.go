@@ -33,6 +33,8 @@ var postgresMutants = []mutant{
 		"b != nil && b.extensionPool() != nil", "false", "./internal/postgres/pgtx", "WhileThePoolIsFull"},
 	{"pgtx: a caller keeps waiting in a full pool", "internal/postgres/pgtx/budget_extension.go",
 		"stop(errLeftPool)", "", "./internal/postgres/pgtx", "LeavesAFullPool"},
+	{"pgtx: a caller keeps waiting for an extra connection", "internal/postgres/pgtx/budget_extension.go",
+		"return next == &b.main && !isFull(b.main.pool)", "return false", "./internal/postgres/pgtx", "ReturnsToThePool"},
 	{"pgtx: a part of the password becomes the host", "internal/postgres/pgtx/url.go",
 		"if showsPassword(cfg.ConnConfig) {", "if false {", "./internal/postgres/pgtx", "NeverShowsThePassword"},
 	{"pgtx: every heartbeat opens its own connection", "internal/postgres/pgtx/budget.go",

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
 var (
@@ -190,6 +191,49 @@ func TestCallerKeepsItsPlaceInThePoolAfterARejection(t *testing.T) {
 			fill(t, pool)
 			require.ErrorIs(t, acquire(within(t, 2*time.Second), pool), context.DeadlineExceeded)
 			require.LessOrEqual(t, int(connects.Load()), 3, "a caller that tries the extension again goes to the end of the pool's queue")
+		})
+	}
+}
+
+// A session pooler that is as large as the pool lets further connections wait, without an error.
+func TestCallerReturnsToThePoolWhileAnExtraConnectionWaits(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		slots int
+		part  *pgtx.Part // nil for a statement
+	}{
+		"a statement":                 {0, nil},
+		"a publisher":                 {0, &events},
+		"a consumer in the extension": {4, &billing},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const size = 4
+			var connects atomic.Int32
+			queued := make(chan struct{})
+			pool := newPool(t, size, func(ctx context.Context, _ *pgx.Conn) error {
+				n := connects.Add(1)
+				if n == size+1 {
+					close(queued)
+				}
+				if n > size {
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			})
+			budget := extended(t, pool, c.slots, events, billing)
+			release := fill(t, pool)
+			var queries sync.WaitGroup
+			defer queries.Wait()
+			queries.Go(func() {
+				assert.True(t, syncutil.ClosedWithin(queued, 20*time.Second))
+				release()
+			})
+			if c.part == nil {
+				requireStatementRuns(t, pool)
+			} else {
+				take(t, budget, *c.part)
+			}
 		})
 	}
 }
