@@ -4,13 +4,18 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
@@ -40,4 +45,25 @@ func TestBlockedDeliveriesLeaveConnectionsFree(t *testing.T) {
 	defer cancel()
 	require.ErrorContains(t, store(ctx, allowed), "earlier deliveries are still waiting")
 	require.NoError(t, pool.Ping(t.Context()))
+}
+
+func TestDeliveryWaitsAtTheLimitOfTheServer(t *testing.T) {
+	t.Parallel()
+	cfg, err := pgxpool.ParseConfig(pgtest.URL(t))
+	require.NoError(t, err)
+	var connects atomic.Int32
+	cfg.AfterConnect = func(context.Context, *pgx.Conn) error {
+		if connects.Add(1) <= 2 {
+			return &pgconn.PgError{Code: pgerr.TooManyConnections}
+		}
+		return nil
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	db := pgtest.New(t)
+	q := newQueue(Config{Pool: pool, Schema: db.Schema, Name: "provider"})
+
+	require.NoError(t, q.store(t.Context(), &consumer.Message{ID: "1", Body: []byte{}}, []byte{}))
+	require.Equal(t, 1, db.Int(t, "select count(*) from %s.webhook_deliveries"))
 }

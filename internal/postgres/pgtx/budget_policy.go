@@ -35,6 +35,8 @@ func (b *Budget) sourceFor(kind Kind, held int) *source {
 		return extension
 	case kind == Publisher:
 		return b.mainOrFallback(held)
+	case kind == Route && b.lacksConnection():
+		return nil
 	}
 	return &b.main
 }

@@ -1,0 +1,101 @@
+package pgtx_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+)
+
+// limitedServer rejects connections beyond its limit, and counts them.
+type limitedServer struct{ limit, open, rejected atomic.Int32 }
+
+func (s *limitedServer) admit(context.Context, *pgx.Conn) error {
+	if s.open.Add(1) <= s.limit.Load() {
+		return nil
+	}
+	s.open.Add(-1)
+	s.rejected.Add(1)
+	return &pgconn.PgError{Code: pgerr.TooManyConnections, Message: "too many connections"}
+}
+
+func limitedPool(t *testing.T, limit int32) (*limitedServer, *pgxpool.Pool) {
+	server := new(limitedServer)
+	server.limit.Store(limit)
+	return server, newPool(t, 10, server.admit)
+}
+
+// Each client sends its next request at once, so a connection is never idle for long. The clients only
+// stop when every one of them has been served often enough.
+func TestRequestsTakeTurnsAtTheLimitOfTheServer(t *testing.T) {
+	t.Parallel()
+	const clients, turns = 8, 5
+	_, pool := limitedPool(t, 2)
+	budget := extended(t, pool, 4, billing, pay)
+	ctx := within(t, time.Minute)
+	var satisfied atomic.Int32
+	var all sync.WaitGroup
+	for range clients {
+		all.Go(func() {
+			for turn := 1; satisfied.Load() < clients && !t.Failed(); turn++ {
+				conn, slot, err := budget.Acquire(ctx, pay)
+				if !assert.NoError(t, err) {
+					return
+				}
+				_, err = conn.Exec(ctx, "select pg_sleep(0.02)")
+				assert.NoError(t, err)
+				conn.Release()
+				slot.Release()
+				if turn == turns {
+					satisfied.Add(1)
+				}
+			}
+		})
+	}
+	all.Wait()
+}
+
+func TestTimeoutAtTheLimitOfTheServerNamesThatLimit(t *testing.T) {
+	t.Parallel()
+	_, pool := limitedPool(t, 1)
+	budget := pgtx.BudgetOf(pool)
+	take(t, budget, pay)
+	_, _, err := budget.Acquire(within(t, 20*time.Second), billing)
+	require.Equal(t, pgerr.TooManyConnections, pgerr.Code(err))
+	require.NotErrorIs(t, err, context.DeadlineExceeded, "a consumer lowers its concurrency instead of waiting")
+
+	waiting, timeOut := context.WithCancel(t.Context())
+	defer timeOut()
+	ended := make(chan error, 1)
+	go func() {
+		_, _, err := budget.Acquire(waiting, pay)
+		ended <- err
+	}()
+	require.Eventually(t, func() bool { return budget.Waiting() == 1 }, 20*time.Second, time.Millisecond)
+	timeOut()
+	err = <-ended
+	require.ErrorIs(t, err, context.Canceled)
+	require.Equal(t, pgerr.TooManyConnections, pgerr.Code(err))
+}
+
+func TestRequestConnectsOnceTheServerHasRoom(t *testing.T) {
+	t.Parallel()
+	server, pool := limitedPool(t, 0)
+	var otherReplica sync.WaitGroup
+	defer otherReplica.Wait()
+	otherReplica.Go(func() {
+		assert.Eventually(t, func() bool { return server.rejected.Load() > 0 }, 20*time.Second, time.Millisecond)
+		server.limit.Store(1)
+	})
+	take(t, pgtx.BudgetOf(pool), pay)
+}
