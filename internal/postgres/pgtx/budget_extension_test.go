@@ -237,3 +237,19 @@ func TestCallerReturnsToThePoolWhileAnExtraConnectionWaits(t *testing.T) {
 		})
 	}
 }
+
+func TestWorkedExamplesOfThePolicy(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ pool, extension, most, inPool int }{{10, 0, 7, 7}, {4, 0, 2, 2}, {10, 6, 13, 8}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			budget := extended(t, newPool(t, int32(c.pool), nil), c.extension, billing, events, pay)
+			for range c.most {
+				take(t, budget, billing)
+			}
+			requireRefused(t, budget, billing)
+			require.Equal(t, c.inPool, budget.Used())
+			take(t, budget, events)
+			take(t, budget, pay)
+		})
+	}
+}

@@ -2,12 +2,28 @@ package pgtx
 
 // This file decides which part may take which slot. Callers of its unexported methods hold the Budget's lock.
 //
-//  1. A part that holds a slot leaves one free for each idle part, up to MaxReserved.
-//  2. In a small pool, that would leave a busy part less than half. Until half is in use, it therefore
-//     leaves slots only to idle consumers, because routes and publishers have rule 3.
-//  3. The routes share one fallback connection in the extension, and the publishers another.
-//  4. The program's own queries can take all of the main pool, so the slots of idle consumers and publishers
-//     are kept in the extension, and the rest of it is preferred once the main pool is half busy.
+// A slot is the right to hold one connection while user code runs. A part is busy if it holds a slot, and
+// otherwise idle. The examples have one consumer, one publisher and one route, and the consumer's handlers hang.
+//
+//  1. A busy part leaves one slot free for each idle part, up to MaxReserved.
+//
+//     A pool of ten has nine slots. The consumer takes seven, and leaves two.
+//
+//  2. The routes share one fallback connection in the extension, and the publishers another. A route or
+//     publisher that gets no slot continues on that connection.
+//
+//  3. A pool is small if rule 1 would leave a busy part less than half of it. Until half is in use, a part then
+//     leaves slots only to idle consumers, because the other parts have rule 2.
+//
+//     A pool of four has three slots, of which rule 1 would give the consumer one. It takes two. The publisher
+//     takes the third, and the route its fallback connection.
+//
+//  4. The program's own queries can take all of the main pool, but nothing of the extension. The slots for idle
+//     consumers and publishers are therefore kept in the extension. Its other slots are used once the main pool
+//     is half busy, which leaves the other half to those queries for as long as possible.
+//
+//     A pool of ten is extended by six slots. The consumer takes five of the pool, five of the extension, and
+//     three more of the pool. That leaves one in the extension for the publisher, and one in the pool for the route.
 
 // MaxReserved is the largest number of slots that a Budget keeps free for idle parts. That many
 // parts can hang before the others have to wait for them.
@@ -18,27 +34,40 @@ func (b *Budget) sourceFor(kind Kind, held int) *source {
 	if kind == Route && held > b.main.size {
 		return nil // clients decide a route's concurrency, so it must not use up the extension
 	}
-	extension := &b.extension.slots
-	fallback := &b.extension.fallbacks[kind]
-	hasFallback := b.usable(fallback) > 0
-	free := b.main.free() + b.usable(extension)
+	hasFallback := b.usable(&b.extension.fallbacks[kind]) > 0
+	free := b.main.free() + b.usable(&b.extension.slots)
 	reserved := b.reservedFrom(held, hasFallback)
-	reservedInExtension := min(reserved, b.parts.idle(Consumer)+b.parts.idle(Publisher))
 	switch {
-	case free <= reserved && hasFallback && b.needsFallback(kind, held):
-		return fallback
-	case free <= reserved && b.usable(&b.overflow) > 0 && b.mayOverflow(kind, held):
-		return &b.overflow
 	case free <= reserved:
-		return nil
-	case b.main.free() == 0, b.usable(extension) > reservedInExtension && b.halfBusy():
-		return extension
+		return b.lastResort(kind, held, hasFallback)
+	case b.prefersExtension(reserved):
+		return &b.extension.slots
 	case kind == Publisher:
 		return b.mainOrFallback(held)
 	case kind == Route && b.lacksConnection():
 		return nil
 	}
 	return &b.main
+}
+
+// lastResort returns the source for a part that may take none of the free slots, or nil (rule 2).
+func (b *Budget) lastResort(kind Kind, held int, hasFallback bool) *source {
+	switch {
+	case hasFallback && b.needsFallback(kind, held):
+		return &b.extension.fallbacks[kind]
+	case b.usable(&b.overflow) > 0 && b.mayOverflow(kind, held):
+		return &b.overflow
+	}
+	return nil
+}
+
+// prefersExtension reports whether the next slot comes from the extension, if some must stay free (rule 4).
+func (b *Budget) prefersExtension(reserved int) bool {
+	if b.main.free() == 0 {
+		return true
+	}
+	reservedInExtension := min(reserved, b.parts.idle(Consumer)+b.parts.idle(Publisher))
+	return b.usable(&b.extension.slots) > reservedInExtension && b.halfBusy()
 }
 
 // needsFallback reports whether a part that gets no other slot would otherwise make no progress.
@@ -61,18 +90,21 @@ func (b *Budget) mainOrFallback(held int) *source {
 	return &b.main
 }
 
-// reservedFrom returns the number of slots that a part must leave free.
+// reservedFrom returns the number of slots that a part must leave free (rules 1 and 3).
 func (b *Budget) reservedFrom(held int, hasFallback bool) int {
 	forConsumers := min(b.parts.idle(Consumer), MaxReserved)
+	forAll := min(forConsumers+b.parts.idle(Publisher)+b.parts.idle(Route), MaxReserved)
+	isIdle := held == 0
+	inUse := b.main.used + b.extension.slots.used
 	switch {
-	case held == 0 && hasFallback && b.isSmall() && b.isScarce():
-		return forConsumers
-	case held == 0:
-		return 0
-	case b.isSmall() && b.main.used+b.extension.slots.used < b.half():
+	case isIdle && hasFallback && b.isSmall() && b.isScarce():
+		return forConsumers // it can use its fallback connection, and they have none
+	case isIdle:
+		return 0 // the free slots were kept for parts like this one
+	case b.isSmall() && inUse < b.half():
 		return forConsumers
 	}
-	return min(forConsumers+b.parts.idle(Publisher)+b.parts.idle(Route), MaxReserved)
+	return forAll
 }
 
 // MaxPerPart returns the number of slots that one part can hold while all others are idle.
@@ -81,7 +113,8 @@ func (b *Budget) MaxPerPart() int {
 	defer b.mu.Unlock()
 	most := b.slotsBeside(b.parts.total() - 1)
 	if b.isSmall() {
-		most = max(most, min(b.half(), b.slotsBeside(b.parts.count(Consumer)-1)))
+		besideConsumers := b.slotsBeside(b.parts.count(Consumer) - 1)
+		most = max(most, min(b.half(), besideConsumers))
 	}
 	return max(most, 1)
 }
@@ -92,15 +125,19 @@ func (b *Budget) slotsBeside(idle int) int {
 }
 
 // half returns half of the pool's size, rounded up.
-func (b *Budget) half() int { return (b.main.size + 2) / 2 }
+func (b *Budget) half() int {
+	connections := b.main.size + 1 // one is not a slot
+	return (connections + 1) / 2
+}
 
-// isSmall reports whether rule 2 applies.
+// isSmall reports whether rule 3 applies. It needs the fallback connections of an extension.
 func (b *Budget) isSmall() bool {
 	return b.extension.pool != nil && b.slotsBeside(b.parts.total()-1) < b.half()
 }
 
 // isScarce reports whether a route or publisher should prefer its fallback connection to a slot that a
-// consumer may need. Otherwise it does not, because that connection usually has to be opened first.
+// consumer may need: some part holds several slots, or at most one is left. Otherwise the slot is better, because
+// the fallback connection usually has to be opened first.
 func (b *Budget) isScarce() bool {
 	for _, s := range b.shares {
 		if s.held > 1 {
