@@ -1,6 +1,6 @@
 package compat
 
-//go:generate git -C ../.. archive -9 --output test/compat/testdata/f02a3a1-kafka.zip f02a3a1 brokers/kafka :!*_test.go :!*/testdata/*
+//go:generate git -C ../.. archive -9 --output test/compat/testdata/releases/f02a3a1-kafka.zip f02a3a1 brokers/kafka :!*_test.go :!*/testdata/*
 
 import (
 	"context"
