@@ -8,7 +8,7 @@ import (
 )
 
 // Publisher publishes outbox events. It must be safe for concurrent use; concurrent calls never
-// share a topic and key. It may also implement [Targeter], [Validator] and io.Closer, and must
+// share a topic and key. It may also implement [Targeter], [consumer.Validator] and io.Closer, and must
 // reconnect if it is used after Close.
 type Publisher interface {
 	// Publish sends ms and waits until the receiver confirms them or ctx is done. Each message has

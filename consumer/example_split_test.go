@@ -25,7 +25,7 @@ func ExampleSplit() {
 	for _, shard := range shards {
 		runner, err := consumer.New(consumer.Config[*Tx]{
 			Subscriber: "billing", Source: split.Source(shard), Logger: slog.New(slog.DiscardHandler),
-			Inbox: newInbox(), // inbox.New with the shard's pool
+			Inbox: newInbox(), // inbox.NewWithConfig with the shard's pool
 			Handler: consumer.HandlerFunc[*Tx](func(_ context.Context, _ *Tx, m *consumer.Message) error {
 				fmt.Println(m.ID, "is handled in", shard)
 				stop()

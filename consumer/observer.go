@@ -42,9 +42,7 @@ type Outcome struct {
 	Commit time.Duration
 }
 
-// Settlement is the outcome of one message.
-//
-// It is for adapter authors. A service does not need it.
+// Settlement is the outcome of one message, as Observer.Settled reports it.
 type Settlement struct {
 	Message *Message
 	// Verdict is Processed, Duplicate or SetAside. SetAside includes dead letters and mismatches.

@@ -32,10 +32,14 @@ func Example() {
 		Account string
 		Amount  int64
 	}
+	in, err := inbox.NewWithConfig(pool, inbox.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
 	runner, err := consumer.New(consumer.Config[pgx.Tx]{
 		Subscriber: "billing",
 		Source:     memory.New(),
-		Inbox:      inbox.New(pool),
+		Inbox:      in,
 		Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, o order) error {
 			tag, err := tx.Exec(ctx, `update accounts set balance = balance - $2 where id = $1`, o.Account, o.Amount)
 			if err == nil && tag.RowsAffected() == 0 {

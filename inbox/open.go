@@ -16,8 +16,8 @@ import (
 )
 
 // Open connects to url within Config.ClaimTimeout, migrates the tables, and returns an inbox and
-// its pool. The caller closes the pool as described at [New]. url has the format of [pgxpool.New];
-// empty means the PG* environment variables. Use New with an existing pool or a migration tool.
+// its pool. The caller closes the pool as described at [NewWithConfig]. url has the format of [pgxpool.New];
+// empty means the PG* environment variables. Use NewWithConfig with an existing pool or a migration tool.
 //
 // Open does not wait for an index on a large table, and does not fail if another session, such as a
 // backup, blocks an optional migration. It logs that with slog.Default, and continues the work in

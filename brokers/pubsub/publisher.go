@@ -43,7 +43,7 @@ func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 	return p, nil
 }
 
-// Validate implements [brokers.Validator].
+// Validate implements [consumer.Validator].
 func (p *Publisher) Validate() error {
 	if p == nil || p.client == nil {
 		return errors.New("pubsub: PublisherConfig.Client is required")

@@ -41,7 +41,7 @@ func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 	return p, nil
 }
 
-// Validate implements [brokers.Validator].
+// Validate implements [consumer.Validator].
 func (p *Publisher) Validate() error {
 	if p == nil || p.cfg.Client == nil {
 		return errors.New("sqs: PublisherConfig.Client is required")

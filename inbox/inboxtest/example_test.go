@@ -16,8 +16,12 @@ func ExampleRun() {
 	_ = func(t *testing.T, newDatabase func(*testing.T) *pgxpool.Pool) {
 		inboxtest.Run(t, func(t *testing.T) inboxtest.Harness[pgx.Tx] {
 			pool := newDatabase(t)
+			in, err := inbox.NewWithConfig(pool, inbox.Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
 			return inboxtest.Harness[pgx.Tx]{
-				Inbox: inbox.New(pool),
+				Inbox: in,
 				Write: func(ctx context.Context, tx pgx.Tx, name string) error {
 					return inbox.ExecOne(ctx, tx, "insert into effects (name) values ($1)", name)
 				},
