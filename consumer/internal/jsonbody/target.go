@@ -10,17 +10,27 @@ import (
 	"strings"
 )
 
-// target describes the type that a body was decoded into, and measures how well nested objects fit it.
+// target describes the type that a body was decoded into. Its methods measure whether a nested object fits
+// that type better than the body's top level does, which would mean that the body is an envelope.
+//
+// For example, take this type and body:
+//
+//	struct{ ID string; Account, Cents int }
+//	{"id": "e-1", "data": {"account": 7, "cents": 250}}
+//
+// The target's fields are ID, Account and Cents. The top level has filled only ID. filledBy returns Account
+// and Cents for the value of "data", and bestMatch returns 2 for it.
 type target struct {
 	typ    reflect.Type
 	fields fields // all members that the type decodes
 	filled fields // the fields that the top level of the body supplied
 
-	// custom is set if the type's own UnmarshalJSON decoded the body. Its field names then
-	// need not match the JSON, so fit is measured by decoding.
+	// custom is set if the type's own UnmarshalJSON decoded the body. That method might fill Cents from a
+	// member "amount", so names prove nothing. A field then counts as filled if decoding makes it nonzero.
 	custom bool
-	// derived are the fields that a custom decoder set although the top level has no such member.
-	// They are defaults, or the decoder read them from the payload.
+	// derived are the fields that a custom decoder has set although the top level has no member of their
+	// name. In the example, they are Account and Cents if UnmarshalJSON reads "data" itself. A field that
+	// gets a default is derived too.
 	derived fields
 }
 
@@ -28,10 +38,13 @@ type target struct {
 func newTarget(v reflect.Value, outer object, failed bool) *target {
 	t := &target{typ: v.Type(), fields: fieldsOf(v.Type())}
 	t.filled = t.fields.in(outer)
-	t.custom = !failed && decodesItself(v) && (!v.IsZero() || len(t.filled) == 0)
+	// With {"cents": 0}, the names show a match, but the decoded value cannot.
+	onlyNamesMatch := v.IsZero() && len(t.filled) > 0
+	t.custom = !failed && decodesItself(v) && !onlyNamesMatch
 	if t.custom {
 		t.filled = setFields(v)
-		t.derived = t.filled.without(t.filled.looselyIn(outer)).withoutMetadata()
+		atTopLevel := t.filled.looselyIn(outer)
+		t.derived = t.filled.without(atTopLevel).withoutMetadata()
 	}
 	return t
 }
@@ -57,26 +70,35 @@ func (t *target) filledBy(value []byte) fields {
 	} else if err != nil {
 		return nil
 	}
+	// A default would be set for this value too. A derived field that is missing now came from the
+	// payload, so the decoder expects the whole envelope.
 	if len(t.derived.without(filled)) > 0 {
-		return nil // the decoder unwraps the envelope itself
+		return nil
 	}
 	return filled
 }
 
+const (
+	// base64Object begins a JSON string that holds an object in base64: "eyJ" encodes {" and the start of a letter.
+	base64Object = `"eyJ`
+	// sampledElements is how many elements of an array bestMatch examines.
+	sampledElements = 32
+)
+
 // bestMatch returns the largest number of fields that one object in value supplies, searching depth
-// levels. It ignores separators in names, and samples the first elements of an array.
+// levels. It ignores separators in names.
 func (t *target) bestMatch(value []byte, depth int) (most int) {
 	if depth == 0 || value == nil {
 		return 0
 	}
 	var decoded []byte
-	if hasAnyPrefix(value, `"eyJ`) && json.Unmarshal(value, &decoded) == nil { // an object in base64
+	if hasAnyPrefix(value, base64Object) && json.Unmarshal(value, &decoded) == nil {
 		value = decoded
 	}
 	var inner []json.RawMessage
 	switch {
 	case hasAnyPrefix(value, "["):
-		var first [32]json.RawMessage
+		var first [sampledElements]json.RawMessage
 		_ = json.Unmarshal(value, &first)
 		inner = first[:]
 	case hasAnyPrefix(value, "{", `"`):
@@ -84,6 +106,7 @@ func (t *target) bestMatch(value []byte, depth int) (most int) {
 		if t.custom {
 			most = len(t.filledBy(value))
 		}
+		// If a custom decoder has set nothing, the field names are the only evidence.
 		if !t.custom || len(t.filled) == 0 {
 			most = max(most, len(t.fields.looselyIn(o)))
 		}
