@@ -2,7 +2,7 @@ package steps
 
 import (
 	"log/slog"
-	"strings"
+	"strconv"
 	"testing"
 	"time"
 
@@ -15,11 +15,11 @@ import (
 )
 
 // optionalParts lists what a schema may lack. Each has statements that hide it and bring it back.
-var optionalParts = []struct{ name, hide, restore string }{
-	{"fingerprint", `alter table %s.steps rename input_fingerprint to x1`, `alter table %s.steps rename x1 to input_fingerprint`},
-	{"origin", `alter table %s.steps rename operation_id to x2`, `alter table %s.steps rename x2 to operation_id`},
-	{"users", `alter table %s.steps rename used_by to x3`, `alter table %s.steps rename x3 to used_by`},
-	{"uses", `alter table %s.step_uses rename to x4`, `alter table %s.x4 rename to step_uses`},
+var optionalParts = []struct{ hide, restore string }{
+	{`alter table %s.steps rename input_fingerprint to x1`, `alter table %s.steps rename x1 to input_fingerprint`},
+	{`alter table %s.steps rename operation_id to x2`, `alter table %s.steps rename x2 to operation_id`},
+	{`alter table %s.steps rename used_by to x3`, `alter table %s.steps rename x3 to used_by`},
+	{`alter table %s.step_uses rename to x4`, `alter table %s.x4 rename to step_uses`},
 }
 
 func TestStatementsFile(t *testing.T) {
@@ -32,31 +32,41 @@ func TestStatementsFile(t *testing.T) {
 	request := steprow.User{Name: "charge", ID: "key", Tenant: "tenant", Expires: time.Now()}
 	ctx := origin.NewContext(t.Context(), origin.Origin{Operation: "00000000-0000-0000-0000-000000000000", Name: "billing", ID: "m1"})
 
+	// The statements must run on every schema, but the file shows only the current one and the oldest.
+	onCurrent := func(name, part string) { f.Add(name, sent.Last(t, part)) }
+	onOldest := func(name, part string) { f.AddVariant(name, "oldest schema", sent.Last(t, part)) }
+	onOther := func(string, string) {}
+
 	// Each bit of absent stands for one of optionalParts.
 	for absent := range 1 << len(optionalParts) {
-		var hidden, restore []string
+		var restore []string
 		for i, part := range optionalParts {
 			if absent&(1<<i) != 0 {
 				db.MustExec(t, part.hide)
-				hidden = append(hidden, "no "+part.name)
 				restore = append(restore, part.restore)
 			}
 		}
-		variant := strings.Join(hidden, " ")
+		add := onOther
+		switch len(restore) {
+		case 0:
+			add = onCurrent
+		case len(optionalParts):
+			add = onOldest
+		}
 		steps := newTable(sent.Pool, cfg)
 
-		r, err := steps.load(ctx, rowID{"scope", variant + ".", "step"})
+		r, err := steps.load(ctx, rowID{"scope", strconv.Itoa(absent), "step"})
 		require.NoError(t, err)
-		f.AddVariant("load", variant, sent.Last(t, "from (select) one"))
+		add("load", "from (select) one")
 
 		r.users = []steprow.User{request}
 		r.newlyAwaited = done
 		require.NoError(t, steps.save(ctx, &r, started))
-		f.AddVariant("save", variant, sent.Last(t, "insert into"))
+		add("save", "insert into")
 
 		r.origin = request
 		require.NoError(t, steps.saveUsers(ctx, &r, request))
-		f.AddVariant("saveUsers", variant, sent.Last(t, "set revision = revision + 1"))
+		add("saveUsers", "set revision = revision + 1")
 
 		for _, sql := range restore {
 			db.MustExec(t, sql)
@@ -78,29 +88,30 @@ func TestStatementsFile(t *testing.T) {
 	require.NoError(t, steps.sweep(ctx, time.Now()))
 	f.Add("sweepUses", sent.Last(t, "delete from"))
 
-	f.Add("otherStepWasCalled", `select exists (select from `+steps.name+`
-where scope = $1::text and scope_id = $2::text and step <> $3::text and started_at is not null)`)
+	_, err = steps.otherStepWasCalled(ctx, r.id)
+	require.NoError(t, err)
+	f.Add("otherStepWasCalled", sent.Last(t, "step <> $3"))
 
 	r.origin = request
-	addOrphanStatements := func(variant string) {
+	addOrphanStatements := func(add func(name, part string)) {
 		_, err := steps.orphans(ctx, 0)
 		require.NoError(t, err)
-		f.AddVariant("orphans", variant, sent.Last(t, "order by started_at"))
+		add("orphans", "order by started_at")
 
 		tx, err := sent.Begin(ctx)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, tx.Rollback(ctx)) }()
 		require.ErrorIs(t, steps.claimRequests(ctx, tx, &r), ErrSuperseded)
-		f.AddVariant("claimRequest", variant, sent.Last(t, "insert into"))
-		f.AddVariant("isOrphan", variant, sent.Last(t, "select exists"))
+		add("claimRequest", "insert into")
+		add("isOrphan", "select exists")
 	}
-	addOrphanStatements("")
+	addOrphanStatements(onCurrent)
 	db.MustExec(t, `alter table %s.api_idempotency rename rolled_back to x5`)
-	addOrphanStatements("no rolled_back")
+	addOrphanStatements(onOther)
 	db.MustExec(t, `alter table %s.steps rename used_by to x3`)
-	addOrphanStatements("no rolled_back no users")
+	addOrphanStatements(onOldest)
 	db.MustExec(t, `alter table %s.api_idempotency rename x5 to rolled_back`)
-	addOrphanStatements("no users")
+	addOrphanStatements(onOther)
 	db.MustExec(t, `alter table %s.steps rename x3 to used_by`)
 
 	f.Check(t)
