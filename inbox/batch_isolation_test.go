@@ -107,5 +107,9 @@ func TestSavepointBySQLReachesNoOtherMessage(t *testing.T) {
 	stop := b.start()
 	b.publish()
 	stop()
-	b.requireEffectsBut(b.Int(t, "select count(*) from %s.failed_messages"))
+	// m5 fails, because the savepoint is not its own.
+	require.Equal(t, 1, b.Int(t, "select count(*) from %s.failed_messages"))
+	require.Equal(t, "failed", b.reason("m5"))
+	require.Equal(t, 9, b.Int(t, "select count(distinct id) from %s.effects where id <> 'm5'"))
+	b.requireEffectsBut(1)
 }
