@@ -24,7 +24,7 @@ import (
 	"github.com/ackafter/ackafter/steps"
 )
 
-const personalDataPage = "docs/deploying.md"
+const personalDataPage = "docs/data.md"
 
 func TestPersonalDataPageNamesEveryTable(t *testing.T) {
 	t.Parallel()

@@ -1,7 +1,7 @@
 //go:build unix
 
 // Versions runs the tests that talk to a server on other versions of that server, and
-// writes the results into docs/deploying.md:
+// writes the results into internal/cmd/versions/README.md:
 //
 //	make test-versions
 //	make test-versions VERSIONS='postgresql-13 kafka-3.9'
@@ -57,7 +57,7 @@ func run(ctx context.Context, names []string, pattern string) error {
 			errs = append(errs, fmt.Errorf("%s: %s", t.name, r.summary()))
 		}
 		if pattern == "" {
-			errs = append(errs, writeRow("docs/deploying.md", t.name, r, began))
+			errs = append(errs, writeRow("internal/cmd/versions/README.md", t.name, r, began))
 		}
 	}
 	return errors.Join(errs...)

@@ -41,7 +41,7 @@ func TestAFailureReachesThePage(t *testing.T) {
 func TestTargetsHaveRowsAndPackages(t *testing.T) {
 	t.Chdir("../../..")
 	require.Subset(t, databasePackages(), []string{"failures", "inbox", "migrations", "outbox"})
-	page, err := os.ReadFile("docs/deploying.md")
+	page, err := os.ReadFile("internal/cmd/versions/README.md")
 	require.NoError(t, err)
 	for _, target := range targets() {
 		require.Contains(t, string(page), "| `"+target.name+"` |")
