@@ -1,0 +1,72 @@
+// Package blocks has the Go blocks of docs/messages.md that no test contains.
+package blocks
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/inbox"
+)
+
+type payment struct{ Account, Cents int64 }
+
+func book(ctx context.Context, tx pgx.Tx, p payment) error {
+	m := consumer.MessageFrom(ctx) // also has Key, Topic, Time and Attempt
+	return inbox.ExecOne(ctx, tx, `insert into ledger (id, tenant, cents) values ($1, $2, $3)`, m.ID, m.Headers.Get("tenant"), p.Cents)
+}
+
+func _(c *consumer.Config[pgx.Tx]) {
+	c.MessageID = consumer.HeaderID("event-id")
+	c.MessageID = func(m *consumer.Message) (string, error) {
+		event, err := consumer.DecodeJSON[struct {
+			PaymentID string `json:"payment_id"`
+		}](m)
+		return event.PaymentID, err
+	}
+	c.MessageID = consumer.FirstID(consumer.HeaderID("message-id"), consumer.PositionID)
+	c.Hash = consumer.HashNothing
+}
+
+type Order struct {
+	ID      string
+	Version int64
+}
+
+func _(ctx context.Context, tx pgx.Tx, order Order) error {
+	stale, err := inbox.Stale(ctx, tx, inbox.Version{Entity: "order/" + order.ID, Number: order.Version})
+	if err != nil || stale {
+		return err
+	}
+	return nil
+}
+
+func _(refund func(context.Context, pgx.Tx, payment) error) consumer.Handler[pgx.Tx] {
+	handler := consumer.Mux[pgx.Tx]{
+		Type: func(m *consumer.Message) string { return m.Headers.Get("event-type") },
+		Handlers: map[string]consumer.Handler[pgx.Tx]{
+			"order.placed":   consumer.JSON(book),
+			"order.canceled": consumer.JSON(refund),
+		},
+		Unknown: consumer.FailUnknown,
+	}
+	return handler
+}
+
+func _(c *consumer.Config[pgx.Tx], orders consumer.Handler[pgx.Tx], deleteOrder func(context.Context, pgx.Tx, string) error) {
+	messageID := func(m *consumer.Message) (string, error) {
+		if m.Body == nil { // tombstones often have no headers
+			return consumer.PositionID(m)
+		}
+		return consumer.HeaderID("id")(m)
+	}
+	handler := consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+		if m.Body == nil {
+			return deleteOrder(ctx, tx, string(m.Key)) // or nil, to skip it
+		}
+		return orders.Handle(ctx, tx, m)
+	})
+	c.MessageID = messageID
+	c.Handler = handler
+}
