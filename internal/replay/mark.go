@@ -89,12 +89,12 @@ func (m Message) Merge(other Message) Message {
 // a chain of timers passes Until, and is then new.
 //
 // The delay of the first timer does not count, because its lost copy may have had a shorter one, as with
-// jitter. The same holds for the first that is due at a whole second, as in "at the next midnight".
+// jitter. The same holds for the first that is set to a time of day; see isTimeOfDay.
 func (m Message) Successor(due, now time.Time) (next Message, replayed bool) {
 	if !due.After(now) {
 		return m, true
 	}
-	next = Message{Time: m.Time, Until: m.Until, Timer: true, Calendar: due.Nanosecond() == 0}
+	next = Message{Time: m.Time, Until: m.Until, Timer: true, Calendar: isTimeOfDay(due)}
 	if m.Time.IsZero() {
 		next.Time = m.Until.Add(-longestLoss)
 	}
@@ -105,3 +105,11 @@ func (m Message) Successor(due, now time.Time) (next Message, replayed bool) {
 	next.Time = next.Time.Add(due.Sub(now))
 	return next, !next.Time.After(next.Until)
 }
+
+// isTimeOfDay reports whether a handler has probably taken due from a calendar, and not added a delay to the
+// current time. A calendar yields whole seconds, whereas time.Now().Add(delay) keeps the clock's fraction.
+//
+// The delay of such a timer says nothing about its lost copy. For example, a handler that sets a timer for the
+// next midnight has run at 23:59, and is replayed at 00:05. The new timer is due in almost 24 hours, but the
+// lost one was due after a minute, and may have run.
+func isTimeOfDay(due time.Time) bool { return due.Nanosecond() == 0 }
