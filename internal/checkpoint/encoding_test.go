@@ -24,6 +24,10 @@ func TestStoredFormOfEachTransition(t *testing.T) {
 		"a replay within an old one": {replayed.becomeReplaying(20, "read", replay.Offsets{}), Replaying, Columns{"started", 30, "read"}},
 		"a gap":                      {gap, GapWaiting, Columns{"started", 9223372036854775807, "lost; the log ended before offset 15"}},
 		"a replay during a gap":      {gap.becomeReplaying(20, "read", replay.Offsets{}), GapWaiting, Columns{"started", OpenEnd, "read; the log ended before offset 20"}},
+		"a switchover": {
+			never.becomeReplayingUncommitted(20, "these", replay.Offsets{First: 12, End: 20}), ReplayingUncommitted,
+			Columns{"started", 20, "these may have run before the database was replaced; no worker had reached offsets 12 to 19"},
+		},
 		"nothing to read":            {never.becomeNormal(20, ""), Normal, Columns{"", 20, ""}},
 		"nothing to read, once more": {replayed.becomeNormal(20, ""), Normal, Columns{"", 30, ""}},
 	} {
@@ -50,9 +54,11 @@ func TestStateOfALaterReleaseHoldsTimers(t *testing.T) {
 func FuzzUnreached(f *testing.F) {
 	f.Add("; the log ended before offset 9")
 	f.Add("; no worker had reached offsets 1 to 2")
+	f.Add(uncommittedSuffix)
 	f.Fuzz(func(t *testing.T, group string) {
 		note := describe(Partition{Group: group}, 0, 5) + " are read again"
 		require.Zero(t, decodeUnreached(note))
 		require.Negative(t, decodeLogEnd(note))
+		require.False(t, describesUncommitted(note))
 	})
 }

@@ -11,7 +11,7 @@ const (
 	waitingSQL      = `rewind_state = 'waiting'`
 	notWaitingSQL   = `rewind_state <> 'waiting'`
 	notConfirmedSQL = `rewind_state <> 'confirmed'` // neither Confirmed nor GapConfirmed
-	startedSQL      = `rewind_state = 'started'`    // Replaying or GapWaiting
+	startedSQL      = `rewind_state = 'started'`    // Replaying, ReplayingUncommitted or GapWaiting
 
 	// RewindingSQL is true in every state but Normal and GapWaiting.
 	RewindingSQL = `rewind_state <> '' and (rewind_state, rewind_from) is distinct from ('started', ` + openEndSQL + `)`
