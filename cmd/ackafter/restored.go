@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"slices"
 
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/plaintext"
@@ -27,20 +28,23 @@ func declareRestore(ctx context.Context, c *invocation) error {
 		return err
 	}
 	return c.print(map[string]bool{"restored": true}, func(t *printer) {
-		t.row("The restore is recorded. Start the Kafka consumers first, and then the other workers.")
+		t.row("The restore is recorded. Pause the destinations that have scheduled events, until producers have sent their lost work again.")
+		t.row("Then start the Kafka consumers first, and the other workers after them. docs/restores.md has the runbook.")
 	})
 }
 
 // bulkResolve has the flags with which `steps resolve` changes many steps.
 type bulkResolve struct {
 	restored, yes bool
-	since         string
+	since, file   string
 }
 
 func bulkFlags(c *invocation) *bulkResolve {
 	var b bulkResolve
 	c.flags.BoolVar(&b.restored, "restored", false, "instead of an ID, all steps that a restore has left uncertain; --scope and --step narrow them")
 	c.flags.StringVar(&b.since, "since", "", "with --restored, only steps of messages that were sent since this `time` (UTC) or age")
+	c.flags.StringVar(&b.file, "file", "", "with --restored, only the steps in this `file`, as printed by steps --json, or - for standard input; "+
+		"without it, also steps that have become uncertain since you listed them")
 	c.flags.BoolVar(&b.yes, "yes", false, "confirm --restored, which otherwise only counts")
 	return &b
 }
@@ -52,8 +56,11 @@ func (b *bulkResolve) validate(c *invocation) (err error) {
 	if b.since != "" && !b.restored {
 		return usagef("--since needs --restored")
 	}
+	if b.file != "" && !b.restored {
+		return usagef("--file needs --restored")
+	}
 	c.flags.Visit(func(f *flag.Flag) {
-		isFilter := f.Name == "scope" || f.Name == "step" || f.Name == "since"
+		isFilter := slices.Contains([]string{"scope", "step", "since", "file"}, f.Name)
 		if b.restored && isFilter && f.Value.String() == "" { // a script's unset variable must not select everything
 			err = usagef("--%s must not be empty", f.Name)
 		}
@@ -76,6 +83,10 @@ func resolveRestored(ctx context.Context, c *invocation, step *stepRef, b *bulkR
 	ids, err := findRestored(ctx, c, step, b.since)
 	if err != nil {
 		return err
+	}
+	ids, err = keepListed(c, ids, b.file)
+	if err != nil {
+		return fmt.Errorf("--file: %w", err)
 	}
 	if !b.yes {
 		return countRestored(c, len(ids), result)
@@ -105,6 +116,43 @@ func findRestored(ctx context.Context, c *invocation, step *stepRef, since strin
 		}
 	}
 	return operator.RestoredSteps(ctx, c.pool, c.schema, f)
+}
+
+// keepListed returns those of ids that are in a saved output of `steps --json`, which the operator has checked.
+// It modifies ids. Without a file, it warns and returns all of them.
+func keepListed(c *invocation, ids []operator.StepID, file string) ([]operator.StepID, error) {
+	if file == "" {
+		c.warn("Warning: without --file, this includes steps that have become uncertain since you listed them. " +
+			"To resolve only those that you have checked, save `ackafter steps --json`, and pass it as --file.")
+		return ids, nil
+	}
+	text, err := readBody(c, file)
+	if err != nil {
+		return nil, err
+	}
+	listed, err := parseStepList(text)
+	if err != nil {
+		return nil, fmt.Errorf("expected the output of `ackafter steps --json`: %w", err)
+	}
+	return slices.DeleteFunc(ids, func(id operator.StepID) bool { return !listed[id] }), nil
+}
+
+func parseStepList(text []byte) (map[operator.StepID]bool, error) {
+	var list struct{ Rows []operator.StepID }
+	if err := json.Unmarshal(text, &list); err != nil {
+		return nil, err
+	}
+	if list.Rows == nil {
+		return nil, errors.New(`it has no "rows"`)
+	}
+	listed := make(map[operator.StepID]bool, len(list.Rows))
+	for i, id := range list.Rows {
+		if id.ID == "" || id.Scope == "" || id.Step == "" {
+			return nil, fmt.Errorf(`row %d lacks "id", "scope" or "step"`, i+1)
+		}
+		listed[id] = true
+	}
+	return listed, nil
 }
 
 func countRestored(c *invocation, n int, result string) error {

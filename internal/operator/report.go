@@ -29,6 +29,8 @@ type Report struct {
 	Cancelable bool
 	// Truncated reports whether rows were omitted.
 	Truncated bool
+
+	unlimited bool // maxRows does not apply
 }
 
 // A Reporter reads a report. It returns migrations.ErrOutdated if the feature is not installed.
@@ -70,7 +72,10 @@ func (r Report) read(ctx context.Context, pool *pgxpool.Pool, schema string, f m
 	if err := migrations.CheckFeature(ctx, pool, schema, f); err != nil {
 		return r, err
 	}
-	sql = strings.ReplaceAll(sql, "%s", pgx.Identifier{schema}.Sanitize()) + fmt.Sprint(" limit ", maxRows+1)
+	sql = strings.ReplaceAll(sql, "%s", pgx.Identifier{schema}.Sanitize())
+	if !r.unlimited {
+		sql += fmt.Sprint(" limit ", maxRows+1)
+	}
 	err := pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, sql, append([]any{pgx.QueryExecModeDescribeExec}, args...)...) // binary results, no named statement
 		if err != nil {
@@ -97,7 +102,7 @@ func rowValues(row pgx.CollectableRow) ([]any, error) {
 }
 
 func (r Report) truncate() Report {
-	if len(r.Rows) > maxRows {
+	if len(r.Rows) > maxRows && !r.unlimited {
 		r.Rows = r.Rows[:maxRows]
 		r.Truncated = true
 	}
