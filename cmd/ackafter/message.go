@@ -16,6 +16,12 @@ import (
 // maxPrintedBytes limits the body in the text output of `message show`.
 const maxPrintedBytes = 16 << 10
 
+// These are the limits that package failures documents for its lists.
+const (
+	maxListed        = 100 // matches, steps or actions
+	maxEarlierErrors = 20
+)
+
 func subscriberFlag(c *invocation) *string {
 	return c.flags.String("subscriber", "", "subscriber `name`, if several have a message with this ID")
 }
@@ -109,6 +115,7 @@ func showMessage(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return err
 	}
+	defer noteOmissions(c, records)
 	return c.print(records, func(t *printer) {
 		for i, r := range records {
 			if i > 0 {
@@ -117,6 +124,24 @@ func showMessage(ctx context.Context, c *invocation) error {
 			printRecord(t, r)
 		}
 	})
+}
+
+// noteOmissions names the lists in records that have reached their limit.
+func noteOmissions(c *invocation, records []failures.Record) {
+	if len(records) >= maxListed {
+		c.notef("Showing the first %d messages with this ID. Others may be omitted.", len(records))
+	}
+	for _, r := range records {
+		if len(r.EarlierErrors) == maxEarlierErrors {
+			c.notef("Showing the last %d earlier errors of %s.", maxEarlierErrors, r.ID)
+		}
+		if len(r.Steps) >= maxListed {
+			c.notef("Showing the first %d steps of %s. See also `ackafter steps show`.", len(r.Steps), r.ID)
+		}
+		if len(r.Actions) == maxListed {
+			c.notef("Showing the last %d actions on %s. `ackafter history` lists all.", maxListed, r.ID)
+		}
+	}
 }
 
 func writeBody(c *invocation, m *failures.Message) error {

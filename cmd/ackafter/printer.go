@@ -49,6 +49,9 @@ func (c *invocation) printReport(r operator.Report, err error) error {
 	if err != nil {
 		return err
 	}
+	if r.Truncated && c.json { // a filter such as jq hides the field "truncated"
+		defer c.notef("Showing the first %d.", len(r.Rows))
+	}
 	return c.print(r, func(t *printer) { t.report(r) })
 }
 

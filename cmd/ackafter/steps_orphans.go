@@ -12,9 +12,10 @@ import (
 )
 
 func orphans(ctx context.Context, c *invocation) error {
+	const extent = "Without an ID, this includes calls that you have not seen in the list"
 	c.actorFlag()
 	undo := c.flags.Bool("undo", false, "cancel the completed calls, so that no retry can commit them, and print the compensations to send")
-	yes := c.flags.Bool("yes", false, "confirm --undo")
+	yes := c.flags.Bool("yes", false, "confirm --undo. "+extent)
 	minAge := time.Hour
 	c.durationFlag(&minAge, "older-than", "with --undo, skip calls that are younger than this `duration` (default 1h)")
 	if err := c.open(ctx); err != nil {
@@ -24,7 +25,7 @@ func orphans(ctx context.Context, c *invocation) error {
 	case *undo && *yes:
 		return undoOrphans(ctx, c, minAge)
 	case *undo:
-		return usagef("after --undo, a retry of these requests fails, and each call must be compensated. Add --yes to confirm")
+		return usagef("after --undo, a retry of these requests fails, and each call must be compensated. %s. Add --yes to confirm", extent)
 	case c.id != "":
 		return usagef("an ID selects the scope for --undo; to list its steps, use `ackafter steps show`")
 	}
