@@ -11,8 +11,15 @@ func (w Worker) isRecent(now time.Time) bool {
 }
 
 // witnesses returns the workers whose reports describe the present: those that run, and their predecessors.
+// While none runs, the predecessors count only until a restart is overdue.
 func (s *Subscriber) witnesses(now time.Time) []Worker {
-	return filter(s.Workers, func(w Worker) bool { return s.Running > 0 && w.isRecent(now) })
+	return filter(s.Workers, func(w Worker) bool { return (s.Running > 0 || s.isRestarting(now)) && w.isRecent(now) })
+}
+
+// isRestarting reports whether the last worker has stopped cleanly, and so recently that a successor may follow.
+func (s *Subscriber) isRestarting(now time.Time) bool {
+	last := s.Workers[0]
+	return last.Presence == Stopped && !s.Idle() && now.Sub(last.SeenAt) < grace
 }
 
 func (w Worker) succeededWithin(d time.Duration) bool {
