@@ -153,6 +153,41 @@ func TestRefundOfADisputedPaymentBlocksNothing(t *testing.T) {
 	w.requireBalance("cus_1", 1, 1)
 }
 
+func TestRequestThatIsRepeatedAfterARestoreChargesOnce(t *testing.T) {
+	t.Parallel()
+	w := newBilling(t)
+	process := w.start()
+	order := w.buy("cus_1", "succeeded")
+	w.settle()
+	process.Kill()
+	w.exec(`truncate orders, invoices, shipments, ackafter.outbox_scheduled, ackafter.processed_messages, ackafter.steps, ackafter.api_idempotency`)
+	w.start()
+
+	require.Equal(t, order, w.buy("cus_1", "succeeded"))
+	w.settle()
+
+	require.Equal(t, "shipped", w.statuses())
+	w.requireBalance("cus_1", 1, 0)
+}
+
+// A customer can authenticate a declined payment at Stripe, which then succeeds.
+func TestPaymentThatIsCompletedAtStripeIsBookedUnlessTheOrderHasExpired(t *testing.T) {
+	t.Parallel()
+	w := startCheckout(t)
+	w.buy("1 in time", "declined")
+	w.buy("2 too late", "declined")
+	w.settle()
+	w.webhook(w.stripe.decide("1 in time", "succeeded"))
+	w.settle()
+	w.pass(2 * time.Hour)
+	w.settle()
+	require.Equal(t, "shipped expired", w.statuses())
+
+	w.webhook(w.stripe.decide("2 too late", "succeeded"))
+	w.awaitFailures("1")
+	require.Contains(t, w.strings(`select error from ackafter.failed_messages`)[0], "refund it")
+}
+
 // Stripe can complete a charge for which it has responded with 500, even after an operator has let the order be charged again.
 func TestSecondPaymentOfAnOrderIsReported(t *testing.T) {
 	t.Parallel()

@@ -22,8 +22,8 @@ type object struct {
 }
 
 // mock follows https://docs.stripe.com/error-low-level, and replays the first response for each key, errors
-// included. A card's name is the status that its intent gets, or else one of the rejections, or "declined"
-// for a card error. It has no other protection against a second charge or refund.
+// included. A card's name is the status that its intent gets, or else one of the rejections, "declined" for
+// a card error, or "revoked". It has no other protection against a second charge or refund.
 type mock struct {
 	mu        sync.Mutex
 	responses map[string]*httptest.ResponseRecorder
@@ -54,6 +54,7 @@ var rejections = map[string]rejection{
 	"detached":    {http.StatusBadRequest, "", ""},
 	"unknown":     {http.StatusBadRequest, "resource_missing", "payment_method"},
 	"unsupported": {http.StatusBadRequest, "", "payment_method"},
+	"inactive":    {http.StatusBadRequest, "payment_intent_mandate_invalid", ""},
 	"too small":   {http.StatusBadRequest, "amount_too_small", "amount"},
 	"test only":   {http.StatusBadRequest, "testmode_charges_only", ""},
 }
@@ -144,7 +145,7 @@ func (m *mock) get(path, owner string) any {
 		}
 	}
 	if strings.HasSuffix(path, "/payment_methods") {
-		return map[string]any{"object": "list", "data": []object{{ID: "succeeded"}, {ID: "unsupported"}}}
+		return map[string]any{"object": "list", "data": []object{{ID: "succeeded"}, {ID: "unsupported"}, {ID: "revoked"}}}
 	}
 	return map[string]any{"object": "list", "data": m.list(path, owner)}
 }
@@ -194,6 +195,13 @@ func (m *mock) create(w http.ResponseWriter, r *http.Request, owner string) {
 	if o.Status == "declined" {
 		o.Status = "requires_payment_method"
 		fail(w, http.StatusPaymentRequired, "card_error", "card_declined")
+		return
+	}
+	if o.Status == "revoked" { // a bank account whose mandate the customer has revoked
+		o.Status = "requires_confirmation"
+		w.WriteHeader(http.StatusBadRequest)
+		failure := map[string]any{"type": "invalid_request_error", "message": "no mandate", "payment_intent": o}
+		_ = json.NewEncoder(w).Encode(map[string]any{"error": failure})
 		return
 	}
 	_ = json.NewEncoder(w).Encode(o)

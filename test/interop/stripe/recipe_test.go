@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"strings"
@@ -33,7 +34,7 @@ func startMock(t *testing.T) (*mock, *stripe.Client) {
 func TestRecipe(t *testing.T) {
 	t.Parallel()
 	store := newStore(t)
-	for _, card := range []string{"succeeded", "declined", "detached", "unknown", "requires_payment_method", "processing"} {
+	for _, card := range []string{"succeeded", "declined", "detached", "unknown", "revoked", "inactive", "requires_payment_method", "processing"} {
 		for _, lost := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, response lost %t", card, lost), func(t *testing.T) {
 				t.Parallel()
@@ -106,6 +107,31 @@ func TestOurMistakeIsNoDecline(t *testing.T) {
 		m.locked(func() { m.wrongKey = nil })
 		require.NoError(t, charge(name, "succeeded"))
 	}
+}
+
+// After a restore, the command that has paid an order can be lost, and another one can have an unknown outcome.
+func TestLookupFindsThePaymentOfAnotherTry(t *testing.T) {
+	t.Parallel()
+	store := newStore(t)
+	m, sc := startMock(t)
+	charge := func(try, order string) (string, error) {
+		return Charge(t.Context(), sc, store.Of("billing", try), Payment{Order: order, Customer: "cus_1", Card: "succeeded", Cents: 500})
+	}
+	_, err := charge("first", "another order")
+	require.NoError(t, err)
+	paid, err := charge("lost", "order")
+	require.NoError(t, err)
+	m.locked(func() { m.wrongKey = &rejection{status: http.StatusUnauthorized} })
+	_, err = charge("uncertain", "order")
+	require.Error(t, err)
+	m.locked(func() { m.wrongKey = nil })
+
+	found, err := charge("uncertain", "order")
+
+	require.NoError(t, err)
+	require.Equal(t, paid, found)
+	charges, _ := m.balance("cus_1")
+	require.Equal(t, 2, charges)
 }
 
 func TestEveryAttemptLearnsOfADispute(t *testing.T) {

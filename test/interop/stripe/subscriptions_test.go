@@ -102,6 +102,20 @@ func TestCanceledSubscriptionIsNotBilled(t *testing.T) {
 	require.Empty(t, w.timers())
 }
 
+func TestRevokedMandateEndsASubscription(t *testing.T) {
+	t.Parallel()
+	w := newBilling(t)
+	w.subscribe("a", "revoked", time.Now())
+	w.startBilling()
+	w.settle()
+	for range maxTries {
+		w.pass(betweenTries)
+		w.settle()
+	}
+	require.Equal(t, "expired", w.statuses())
+	require.Empty(t, w.timers())
+}
+
 func TestOnlyDeclinesEndASubscription(t *testing.T) {
 	t.Parallel()
 	w := newBilling(t)
