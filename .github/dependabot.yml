@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: ["/", "/bench", "/brokers/*", "/examples/internal/postgres", "/idempotency/*", "/otel", "/test/interop", "/tools"]
+    directories: ["/", "/bench", "/brokers/*", "/examples/internal/postgres", "/examples/stripe", "/idempotency/*", "/otel", "/test/interop", "/tools"]
     schedule:
       interval: monthly
     groups:

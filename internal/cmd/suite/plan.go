@@ -34,7 +34,7 @@ var heavy = []string{
 
 // slow packages start before the other light ones, so that the run does not end with one of them alone.
 var slow = []string{
-	"inbox", "outbox", "test/interop/stripe", "brokers/rabbitmq", "test/simulation", "consumer", "workers",
+	"inbox", "outbox", "examples/stripe", "brokers/rabbitmq", "test/simulation", "consumer", "workers",
 	"brokers/nats", "brokers/sqs", "brokers/pubsub", "consumer/consumertest", "cmd/ackafter/internal/doctor",
 }
 

@@ -169,7 +169,7 @@ func TestManualQuotesTheProgram(t *testing.T) {
 		"payments.md": {"checkout.go", "stripe.go", "schema.sql", "subscriptions.go", "subscriptions.sql"},
 		"outbox.md":   {"renewals.go", "renewals.sql"},
 	} {
-		text, err := os.ReadFile("../../../docs/" + page)
+		text, err := os.ReadFile("../../docs/" + page)
 		require.NoError(t, err)
 		for _, file := range files {
 			source, err := os.ReadFile(file)
