@@ -1,5 +1,3 @@
-// Checkout is the program of docs/payments.md: it takes orders, and charges and refunds them with
-// Stripe. Its tests use a loopback server that follows https://docs.stripe.com/idempotency.
 package main
 
 import (
@@ -7,115 +5,40 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log"
-	"net"
-	"net/http"
-	"os"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stripe/stripe-go/v85"
 
-	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/operation"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/steps"
-	"github.com/ackafter/ackafter/webhook"
 )
 
-func main() {
-	listener, err := net.Listen("tcp", "localhost:8080")
-	if err == nil {
-		err = run(context.Background(), listener, stripe.NewClient(os.Getenv("STRIPE_KEY")))
-	}
-	if err != nil {
-		log.Fatal(err)
-	}
-}
-
-func run(ctx context.Context, listener net.Listener, sc *stripe.Client) error {
-	app, err := ackafter.Open(ctx, ackafter.Config{DatabaseURL: os.Getenv("DATABASE_URL"), Keep: 30 * 24 * time.Hour})
-	if err != nil {
-		return err
-	}
-	defer app.Close()
-	keys, keysErr := app.Keys(idempotency.Config{Tenant: customer})
-	hooks, hooksErr := app.Webhook(webhook.Config{Name: "stripe", Verifier: webhook.Stripe(os.Getenv("WEBHOOK_SECRET"))})
-	if err := errors.Join(keysErr, hooksErr); err != nil {
-		return err
-	}
-	commands := shop{sc, app.Steps()}.commands()
-	app.Consume(ackafter.Consumer{Name: "orders", Source: app.Local("orders"), Workers: 8, Handler: consumer.Mux[pgx.Tx]{
-		Handlers: commands,
-		Unknown:  consumer.FailUnknown,
-	}})
-	app.Consume(ackafter.Consumer{Name: "stripe", Source: hooks, Unordered: true, Handler: consumer.Mux[pgx.Tx]{
-		Handlers: handlers{"payment_intent.succeeded": consumer.JSON(decided), "payment_intent.payment_failed": consumer.JSON(decided)},
-		Unknown:  consumer.SkipUnknown,
-	}})
-	api := http.NewServeMux()
-	api.Handle("POST /orders", keys.Handle("place", place))
-	api.Handle("POST /orders/{id}/pay", keys.Handle("pay", request("charge")))
-	api.Handle("POST /orders/{id}/refund", keys.Handle("refund", request("refund")))
-	api.Handle("POST /stripe", hooks)
-	app.Add(consumer.HTTPServer{Listener: listener, Handler: api})
-	return app.Run(ctx)
-}
-
-// customer stands in for your authentication, and returns a Stripe customer ID.
-func customer(r *http.Request) string { return r.Header.Get("X-Customer") }
-
+// command is the body of every event of the destination "orders".
 type command struct {
 	Order string
 	Card  string // to charge
 	Paid  string // an intent that has succeeded, according to a webhook
-	id    string // of the event; empty for the default
+	id    string // of the event; a request must set it, and a message handler gets a stable default
 }
 
 // send writes a command. Those of one order share a topic and key, so each waits for the one before.
 func send(ctx context.Context, tx pgx.Tx, kind string, c command, notBefore time.Time) error {
 	body, _ := json.Marshal(c) // strings always marshal
-	return outbox.Write(ctx, tx, outbox.Event{ID: c.id, Destination: "orders", Topic: "orders", Key: c.Order, Type: kind, Body: body, NotBefore: notBefore})
+	return outbox.Write(ctx, tx, outbox.Event{
+		ID:          c.id,
+		Destination: "orders",
+		Topic:       "orders",
+		Key:         c.Order,
+		Type:        kind,
+		Body:        body,
+		NotBefore:   notBefore,
+	})
 }
 
-func place(tx pgx.Tx, w http.ResponseWriter, r *http.Request) {
-	ctx := r.Context()
-	id := operation.ID(ctx)
-	_, err := tx.Exec(ctx, `insert into orders (id, customer, cents, status) values ($1, $2, 500, 'open')`, id, customer(r))
-	if err == nil {
-		err = send(ctx, tx, "expire", command{Order: id, id: id}, inAnHour())
-	}
-	respond(w, id, err)
-}
-
-// request only writes a command, so the work finishes even if the client gives up.
-func request(kind string) func(pgx.Tx, http.ResponseWriter, *http.Request) {
-	return func(tx pgx.Tx, w http.ResponseWriter, r *http.Request) {
-		c := command{Card: r.FormValue("card"), id: operation.ID(r.Context())} // the same if the request is repeated after a restore
-		err := tx.QueryRow(r.Context(), `select id from orders where id = $1 and customer = $2`, r.PathValue("id"), customer(r)).Scan(&c.Order)
-		if err == nil {
-			err = send(r.Context(), tx, kind, c, time.Time{})
-		}
-		respond(w, c.Order, err)
-	}
-}
-
-func respond(w http.ResponseWriter, order string, err error) {
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		http.Error(w, "no such order", http.StatusNotFound)
-	case err != nil:
-		log.Print(err)
-		http.Error(w, "try again", http.StatusServiceUnavailable)
-	default:
-		_ = json.NewEncoder(w).Encode(order)
-	}
-}
-
-// decided also only writes a command, because the webhook can arrive before charge has committed.
+// decided handles a webhook. It only writes a command, because the webhook can arrive before charge has committed.
 func decided(ctx context.Context, tx pgx.Tx, event struct {
 	Data struct{ Object stripe.PaymentIntent }
 }) error {
@@ -133,18 +56,6 @@ func decided(ctx context.Context, tx pgx.Tx, event struct {
 type shop struct {
 	stripe *stripe.Client
 	steps  *steps.Store
-}
-
-type handlers = map[string]consumer.Handler[pgx.Tx]
-
-func (s shop) commands() handlers {
-	return handlers{
-		"charge": consumer.JSON(s.charge),
-		"settle": consumer.JSON(s.settle),
-		"ship":   consumer.JSON(ship),
-		"expire": consumer.JSON(expire),
-		"refund": consumer.JSON(s.refund),
-	}
 }
 
 type order struct {
@@ -168,7 +79,8 @@ func (s shop) charge(ctx context.Context, tx pgx.Tx, c command) error {
 	if err != nil || o.status != "open" {
 		return err
 	}
-	intent, outcome := Charge(ctx, s.stripe, s.steps.FromContext(ctx), Payment{Order: c.Order, Customer: o.customer, Card: c.Card, Cents: o.cents})
+	payment := Payment{Order: c.Order, Customer: o.customer, Card: c.Card, Cents: o.cents}
+	intent, outcome := Charge(ctx, s.stripe, s.steps.FromContext(ctx), payment)
 	return book(ctx, tx, c.Order, intent, outcome)
 }
 
@@ -230,6 +142,7 @@ func expire(ctx context.Context, tx pgx.Tx, c command) error {
 	return nil
 }
 
+// refund is a step of its own. It cannot use steps.Undo, because the step "charge" belongs to another message.
 func (s shop) refund(ctx context.Context, tx pgx.Tx, c command) error {
 	o, err := load(ctx, tx, c.Order)
 	if err != nil {

@@ -128,11 +128,7 @@ func newWorld(ctx context.Context, t *testing.T) *world {
 	w.pool, err = pgxpool.New(ctx, w.databaseURL)
 	require.NoError(t, err)
 	t.Cleanup(w.pool.Close)
-	for _, file := range []string{"schema.sql", "renewals.sql", "subscriptions.sql"} {
-		tables, err := os.ReadFile(file)
-		require.NoError(t, err)
-		w.exec(string(tables))
-	}
+	w.exec(tables)
 	require.NoError(t, migrations.Apply(ctx, w.pool, migrations.Config{}))
 	w.listener, err = net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)

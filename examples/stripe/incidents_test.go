@@ -160,7 +160,7 @@ func TestRequestThatIsRepeatedAfterARestoreChargesOnce(t *testing.T) {
 	order := w.buy("cus_1", "succeeded")
 	w.settle()
 	process.Kill()
-	w.exec(`truncate orders, invoices, shipments, ackafter.outbox_scheduled, ackafter.processed_messages, ackafter.steps, ackafter.api_idempotency`)
+	w.exec(`truncate orders, invoices, shipments, ackafter.outbox_scheduled, ackafter.processed_messages, ackafter.steps, ackafter.api_idempotency cascade`)
 	w.start()
 
 	require.Equal(t, order, w.buy("cus_1", "succeeded"))

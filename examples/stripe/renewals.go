@@ -18,9 +18,13 @@ type renewal struct {
 	Period       int
 }
 
+// id contains the period, because a subscriber handles an ID only once.
 func (r renewal) id() string { return fmt.Sprintf("renew-%s-%d", r.Subscription, r.Period) }
 
 // schedule writes the timer r. Call it with period 0 in the transaction that inserts the subscription.
+//
+// Due times count from the start, so they do not drift: a subscription of 31 January renews on the last
+// day of February, and then on 31 March. time.Time.AddDate would overflow into March instead.
 func schedule(ctx context.Context, tx pgx.Tx, r renewal) error {
 	var due time.Time
 	err := tx.QueryRow(ctx, `update subscriptions set next_period = $2 where id = $1
@@ -39,14 +43,14 @@ func schedule(ctx context.Context, tx pgx.Tx, r renewal) error {
 	})
 }
 
-// renew handles a timer.
+// renew handles a timer. It checks active, because outbox.Cancel misses a timer that has just become due.
 func renew(ctx context.Context, tx pgx.Tx, r renewal) error {
 	var active bool
 	err := tx.QueryRow(ctx, `select active from subscriptions where id = $1 for update`, r.Subscription).Scan(&active)
 	if err != nil || !active {
 		return err
 	}
-	if err := bill(ctx, tx, r); err != nil { // your work for this period
+	if err := bill(ctx, tx, r); err != nil {
 		return err
 	}
 	return schedule(ctx, tx, renewal{r.Subscription, r.Period + 1})

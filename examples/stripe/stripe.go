@@ -47,12 +47,14 @@ func Charge(ctx context.Context, sc *stripe.Client, scope steps.Scope, p Payment
 		justPaid = outcome == nil
 		return intent.ID, nil
 	}
+	// The lookups use lists, because a search index may lag. This one accepts any payment of the order,
+	// because a restore may have lost the try that made it.
 	find := func(ctx context.Context, _ string) (string, bool, error) {
 		for intent, err := range sc.V1PaymentIntents.List(ctx, &stripe.PaymentIntentListParams{Customer: &p.Customer}).All(ctx) {
 			if err != nil {
 				return "", false, err
 			}
-			if intent.Metadata["order"] == p.Order && !errors.Is(outcomeOf(intent), steps.ErrRefused) { // a restore may have lost another try
+			if intent.Metadata["order"] == p.Order && !errors.Is(outcomeOf(intent), steps.ErrRefused) {
 				return intent.ID, true, nil
 			}
 		}
@@ -65,12 +67,13 @@ func Charge(ctx context.Context, sc *stripe.Client, scope steps.Scope, p Payment
 	return id, Outcome(ctx, sc, id)
 }
 
-// markDecline marks err as a refusal only if the customer's card has caused it.
+// markDecline marks err as a refusal only if the customer's card or mandate has caused it.
 func markDecline(ctx context.Context, sc *stripe.Client, p Payment, err error) error {
 	var failure *stripe.Error
 	if !errors.As(err, &failure) {
 		return err
 	}
+	// The intent of a bank account whose mandate was revoked waits for a confirmation, and the error has no code.
 	noMandate := failure.PaymentIntent != nil && failure.PaymentIntent.Status == stripe.PaymentIntentStatusRequiresConfirmation
 	if failure.Type == stripe.ErrorTypeCard || noMandate || failure.Code == stripe.ErrorCodePaymentIntentMandateInvalid {
 		return steps.Refuse(errors.New(failure.Msg))

@@ -6,8 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/ackafter/ackafter"
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 )
 
@@ -15,12 +13,6 @@ const (
 	maxTries     = 3
 	betweenTries = 3 * 24 * time.Hour
 )
-
-// addSubscriptions extends the checkout. Call it in run, before commands is passed to app.Consume.
-func addSubscriptions(app *ackafter.App, commands handlers) {
-	commands["collect"] = consumer.JSON(collect)
-	app.Consume(ackafter.Consumer{Name: "renewals", Source: app.Local("renewals"), Handler: consumer.JSON(renew)})
-}
 
 // bill places the order of one period.
 func bill(ctx context.Context, tx pgx.Tx, r renewal) error {

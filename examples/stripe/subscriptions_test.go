@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"log/slog"
+	"net/http"
 	"testing"
 	"time"
 
@@ -10,8 +10,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter"
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -20,22 +18,6 @@ func newBilling(t *testing.T) *world {
 	w := newWorld(t.Context(), t)
 	w.stripe.locked(func() { w.stripe.onEffect = nil })
 	return w
-}
-
-// startBilling runs the checkout's commands with subscriptions, in this process.
-func (w *world) startBilling() {
-	app, err := ackafter.Open(w.t.Context(), ackafter.Config{DatabaseURL: w.databaseURL, Keep: 30 * day, Logger: slog.New(slog.DiscardHandler)})
-	require.NoError(w.t, err)
-	commands := shop{newClient(w.stripeURL), app.Steps()}.commands()
-	addSubscriptions(app, commands)
-	mux := consumer.Mux[pgx.Tx]{Handlers: commands, Unknown: consumer.FailUnknown}
-	app.Consume(ackafter.Consumer{Name: "orders", Source: app.Local("orders"), Handler: mux})
-	stopped := make(chan error, 1)
-	go func() { stopped <- app.Run(w.t.Context()) }()
-	w.t.Cleanup(func() {
-		assert.NoError(w.t, <-stopped)
-		app.Close()
-	})
 }
 
 func (w *world) inTx(f func(context.Context, pgx.Tx) error) {
@@ -59,6 +41,27 @@ func (w *world) timers() []string {
 	return w.strings(`select id from ackafter.outbox_scheduled where destination = 'renewals' order by id`)
 }
 
+func TestCustomerSubscribesAndCancels(t *testing.T) {
+	t.Parallel()
+	w := startCheckout(t)
+	id := w.call("cus_1", "/subscriptions?card=succeeded", "subscribe")
+	w.settle()
+	require.Equal(t, "shipped", w.statuses())
+
+	stranger := client{shopURL: "http://" + w.listener.Addr().String(), customer: "cus_2"}
+	_, err := call[string](t.Context(), stranger, http.MethodPost, "/subscriptions/"+id+"/cancel", "cancel")
+	require.ErrorContains(t, err, "404")
+	_, err = call[orderState](t.Context(), stranger, http.MethodGet, "/orders/renew-"+id+"-0", "")
+	require.ErrorContains(t, err, "404")
+	_, err = call[string](t.Context(), stranger, http.MethodPost, "/subscriptions", "no card")
+	require.ErrorContains(t, err, "400")
+	require.Equal(t, []string{"renew-" + id + "-1"}, w.timers())
+
+	w.call("cus_1", "/subscriptions/"+id+"/cancel", "cancel")
+	require.Empty(t, w.timers())
+	w.requireBalance("cus_1", 1, 0)
+}
+
 func TestRenewalsDoNotDrift(t *testing.T) {
 	t.Parallel()
 	w := newBilling(t)
@@ -78,7 +81,7 @@ func TestEveryMissedPeriodIsChargedOnce(t *testing.T) {
 	t.Parallel()
 	w := newBilling(t)
 	w.subscribe("a", "succeeded", time.Now().Add(-100*day))
-	w.startBilling()
+	w.start()
 	w.settle()
 	require.Equal(t, "shipped shipped shipped shipped", w.statuses())
 	w.requireBalance("a", 4, 0)
@@ -96,7 +99,7 @@ func TestCanceledSubscriptionIsNotBilled(t *testing.T) {
 	w.unsubscribe("already due")
 	w.unsubscribe("scheduled")
 	w.unsubscribe("scheduled")
-	w.startBilling()
+	w.start()
 	w.settle()
 	require.Empty(t, w.statuses())
 	require.Empty(t, w.timers())
@@ -106,7 +109,7 @@ func TestRevokedMandateEndsASubscription(t *testing.T) {
 	t.Parallel()
 	w := newBilling(t)
 	w.subscribe("a", "revoked", time.Now())
-	w.startBilling()
+	w.start()
 	w.settle()
 	for range maxTries {
 		w.pass(betweenTries)
@@ -125,7 +128,7 @@ func TestOnlyDeclinesEndASubscription(t *testing.T) {
 	w.subscribe("b", "declined", time.Now())
 	w.subscribe("c", "declined", time.Now())
 	w.subscribe("d", "processing", time.Now())
-	w.startBilling()
+	w.start()
 	w.awaitFailures("4")
 	w.pass(10 * day)
 	w.awaitFailures("8") // each collect waits behind its charge

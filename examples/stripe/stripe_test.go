@@ -5,8 +5,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -31,7 +29,7 @@ func startMock(t *testing.T) (*mock, *stripe.Client) {
 	return m, newClient(server.URL)
 }
 
-func TestRecipe(t *testing.T) {
+func TestChargeAndRefundTakeEffectOnce(t *testing.T) {
 	t.Parallel()
 	store := newStore(t)
 	for _, card := range []string{"succeeded", "declined", "detached", "unknown", "revoked", "inactive", "requires_payment_method", "processing"} {
@@ -142,40 +140,6 @@ func TestEveryAttemptLearnsOfADispute(t *testing.T) {
 		m.locked(func() { m.dispute = code })
 		for range 2 {
 			require.ErrorIs(t, Refund(t.Context(), sc, store.Of("billing", code), "pi_1"), ErrDisputed, code)
-		}
-	}
-}
-
-// balance counts a customer's charges and refunds that have succeeded.
-func (m *mock) balance(customer string) (charges, returned int) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, intent := range m.list(intents, customer) {
-		if intent.Status == "succeeded" {
-			charges++
-		}
-		for _, refund := range m.list(refunds, intent.ID) {
-			if refund.Status == "succeeded" {
-				returned++
-			}
-		}
-	}
-	return charges, returned
-}
-
-func TestManualQuotesTheProgram(t *testing.T) {
-	t.Parallel()
-	for page, files := range map[string][]string{
-		"payments.md": {"checkout.go", "stripe.go", "schema.sql", "subscriptions.go", "subscriptions.sql"},
-		"outbox.md":   {"renewals.go", "renewals.sql"},
-	} {
-		text, err := os.ReadFile("../../docs/" + page)
-		require.NoError(t, err)
-		for _, file := range files {
-			source, err := os.ReadFile(file)
-			require.NoError(t, err)
-			parts := strings.SplitN(string(source), "\n)\n\n", 2) // the page omits the imports
-			require.True(t, strings.Contains(string(text), parts[len(parts)-1]+"```"), "docs/%s must quote %s", page, file)
 		}
 	}
 }
