@@ -14,6 +14,30 @@
 // [Resolve]. [Undo] compensates a step by the same rules. A saga undoes its steps in reverse order when
 // one is refused; see examples/saga. docs/payments.md has recipes for providers.
 //
+// # States
+//
+// A call leaves its step done if it returns a result, refused after [Refuse], unsent after [NotSent], and
+// started after any other error or a crash. The stored state decides what the next Do does:
+//
+//   - No row, or unsent: it makes the call, and stores the result.
+//   - done: it returns the stored result, or [ErrMismatch] if the [Input] differs.
+//   - refused: it returns [ErrRefused]. If the Input differs, it makes the call with a new key.
+//   - started, within [KeyLifetime]: it asks Lookup if there is one. Unless that finds the result, it repeats the call.
+//   - started, after KeyLifetime or [WithoutKeys]: it asks Lookup, and repeats the call if that finds
+//     nothing. Without a Lookup, it returns ErrUncertain.
+//   - undoing or undone: it returns [ErrUndone].
+//
+// It also decides what Undo does:
+//
+//   - done: it calls the compensation, with a key of its own.
+//   - No row, unsent or refused: it marks the step undone. Retention may have deleted the row, so for a
+//     missing one it first asks Lookup, if there is one.
+//   - started: it asks Lookup whether the call took effect. Without a Lookup, it returns ErrUncertain.
+//   - undoing: it treats the compensation as Do treats a started call, but asks [UndoLookup].
+//   - undone: it does nothing.
+//
+// Where an earlier call may still take effect, both return [ErrInProgress] instead of concluding that it has had none.
+//
 // # Limits
 //
 // A step sees only net/http requests that have the call's context, so disable the retries of any other client.
