@@ -1,0 +1,61 @@
+// Package blocks has the Go blocks of docs/outbox.md.
+package blocks
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/brokers/kafka"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/operation"
+	"github.com/ackafter/ackafter/outbox"
+)
+
+var onCommand func(context.Context, pgx.Tx, struct{}) error
+
+func _(app *ackafter.App) error {
+	publisher, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: strings.Split(os.Getenv("KAFKA_BROKERS"), ",")})
+	if err != nil {
+		return err
+	}
+	app.Publish(publisher)
+	return nil
+}
+
+func _(ctx context.Context, app *ackafter.App, tx pgx.Tx, orderID string, body []byte) (err error) {
+	app.Consume(ackafter.Consumer{Name: "orders", Source: app.Local("orders"), Handler: consumer.JSON(onCommand), Workers: 8})
+
+	// In the transaction of a request. In a message handler, you can omit the ID.
+	err = outbox.Write(ctx, tx, outbox.Event{ID: operation.ID(ctx), Destination: "orders", Topic: "orders", Key: orderID, Body: body})
+	return err
+}
+
+func _(ctx context.Context, tx pgx.Tx, orderID string) (err error) {
+	// When the order is placed:
+	err = outbox.Write(ctx, tx, outbox.Event{ID: "expire-" + orderID, Topic: "orders", NotBefore: time.Now().Add(time.Hour)})
+
+	// When it is paid:
+	canceled, err := outbox.Cancel(ctx, tx, "expire-"+orderID)
+
+	// When the customer asks for more time:
+	moved, err := outbox.Reschedule(ctx, tx, "expire-"+orderID, time.Now().Add(24*time.Hour))
+	_, _ = canceled, moved
+	return err
+}
+
+func _(ctx context.Context, tx pgx.Tx, subscription string, period int, body []byte, due time.Time) error {
+	return outbox.Write(ctx, tx, outbox.Event{
+		ID:          fmt.Sprintf("renew-%s-%d", subscription, period+1),
+		Destination: "renewals",
+		Topic:       "renewals",
+		Key:         subscription,
+		Body:        body,
+		NotBefore:   due,
+	})
+}

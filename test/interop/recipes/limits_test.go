@@ -1,0 +1,97 @@
+package recipes
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/time/rate"
+
+	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/outbox"
+)
+
+func TestReplicasTogetherStayBelowAProvidersRateLimit(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	const commands = 40
+	f.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		for n := range commands {
+			require.NoError(t, outbox.Write(ctx, tx, outbox.Event{Destination: "mail", Topic: "mail", Key: fmt.Sprint(n), Body: []byte(`{}`)}))
+		}
+		return nil
+	})
+	var calls atomic.Int32
+	var began atomic.Pointer[time.Time]
+	sendMail := func(ctx context.Context, tx pgx.Tx, _ struct{}) error {
+		const perSecond, bursts = 20, 2
+		n := calls.Add(1)
+		assert.LessOrEqual(t, float64(n), bursts+perSecond*time.Since(*began.Load()).Seconds())
+		return record(ctx, tx, "mail")
+	}
+
+	f.start(2, func(app *ackafter.App) {
+		now := time.Now()
+		began.CompareAndSwap(nil, &now)
+		app.Consume(ackafter.Consumer{
+			Name: "mail", Source: app.Local("mail"), Handler: consumer.JSON(sendMail), Workers: 8,
+			Configure: func(c *consumer.Config[pgx.Tx]) {
+				c.RateLimit = rate.NewLimiter(10, 1) // 20 calls a second, divided by 2 replicas; from golang.org/x/time/rate
+			},
+		})
+	})
+	f.drain()
+
+	require.Len(t, f.effects(), commands)
+}
+
+// writeExport writes a command of which each tenant runs at most three at a time, across all replicas.
+func writeExport(ctx context.Context, tx pgx.Tx, tenant, id string, body []byte) error {
+	const limit = 3
+	key := fmt.Sprintf("%s/%d", tenant, crc32.ChecksumIEEE([]byte(id))%limit)
+	return outbox.Write(ctx, tx, outbox.Event{ID: id, Destination: "exports", Topic: tenant, Key: key, Body: body})
+}
+
+func TestTenantStaysWithinItsLimitAndDelaysNoOther(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	write := func(tenant string, commands int) {
+		f.inTx(func(ctx context.Context, tx pgx.Tx) error {
+			for n := range commands {
+				require.NoError(t, writeExport(ctx, tx, tenant, fmt.Sprint(tenant, n), nil))
+			}
+			return nil
+		})
+	}
+	var running atomic.Int32 // commands of the large tenant
+	held, release := context.WithCancel(t.Context())
+	defer release()
+	export := consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+		if m.Topic == "large" {
+			assert.LessOrEqual(t, running.Add(1), int32(3))
+			defer running.Add(-1)
+			<-held.Done()
+		}
+		return record(ctx, tx, m.Topic)
+	})
+	write("large", 200)
+	f.start(2, func(app *ackafter.App) {
+		app.Consume(ackafter.Consumer{Name: "exports", Source: app.Local("exports"), Handler: export, Workers: 8})
+	})
+	poll.Equal(t, "the running commands of the large tenant", 3, running.Load)
+
+	write("small", 2)
+
+	poll.Equal(t, "the finished commands", []string{"small", "small"}, f.effects)
+	release()
+	f.drain()
+	require.Len(t, f.effects(), 202)
+}
