@@ -1,0 +1,3 @@
+// Package runbook follows the runbook of docs/restores.md, with the order of its steps and its commands taken
+// from that page. It restores a copy of a shop's database, and then compares the provider's calls with the orders.
+package runbook

@@ -1,0 +1,189 @@
+//go:build unix
+
+package runbook
+
+import (
+	"context"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/ackafter/ackafter/internal/testutil/exampletest"
+	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/testutil/subprocess"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
+)
+
+func TestMain(m *testing.M) {
+	testmain.Need("DATABASE_URL", "KAFKA_BROKERS")
+	goleak.VerifyTestMain(m)
+}
+
+// The work of the shop. In the lost period, the provider is unreachable for the keys that contain "unsent".
+var (
+	// The commands of these requests wait in the backup.
+	requestsInBackup = []string{
+		"place paid-1", "place paid-2", "place unpaid-1",
+		"payout ann first", "payout ann second", "payout unsent-bob first", "payout unsent-bob second", "charge cy",
+	}
+	lostRequests = []string{"pay paid-1", "pay paid-2", "charge dee", warnedResend}
+
+	messagesInBackup = []string{"place paid-3", "place unpaid-2"}
+	lostMessages     = []string{
+		"pay paid-3", "place paid-4", "pay paid-4",
+		"payout eve first", "payout eve second", "payout unsent-fay first", "payout unsent-fay second", "charge gus",
+	}
+)
+
+// warnedResend is a lost request whose call has no key. The runbook warns that sending it again repeats the call.
+const warnedResend = "payout resent"
+
+// Guarantee: C11, C13.
+func TestRunbook(t *testing.T) {
+	server := pgtest.URL(t)
+	cli := subprocess.Build(t, "../..", "./cmd/ackafter")
+	for name, withKafka := range map[string]bool{"WithKafka": true, "WithoutKafka": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := &shop{t: t, url: exampletest.Database(t, server), provider: &provider{effects: map[string]int{}, keys: map[string]bool{}}}
+			if withKafka {
+				s.topic = kafkatest.New(t, kafkatest.Brokers(t), 1)
+			}
+			s.workBeforeBackup()
+			backup := copyDatabase(t, server, s.url)
+			s.workAfterBackup()
+
+			o := &operator{shop: s, cli: cli, directory: t.TempDir()}
+			for _, step := range instructions(t) {
+				o.follow(step, backup)
+			}
+			s.audit()
+			require.GreaterOrEqual(t, o.rounds, 2, "no step has become uncertain after a list was saved")
+		})
+	}
+}
+
+func (o *operator) follow(step instruction, backup string) {
+	o.t.Log(step.title)
+	switch step.title {
+	case "Stop the workers":
+		o.stop()
+	case "Restore the database":
+		o.url = backup
+		o.provider.setUnreachable("")
+		o.makeExpiriesDue()
+	case "Start the workers":
+		o.start(o.consumeKafka, o.consumeForBilling, o.consumeCommands)
+	case "Wait for the rewinds":
+		o.awaitRewinds(step.commands)
+	case "Resolve the uncertain steps":
+		o.resolveUncertainSteps()
+	case "Have producers resend":
+		o.await(0, "ackafter.outbox_scheduled") // a producer is slower than the due events
+		o.awaitWorkers()
+		o.request(lostRequests...)
+	default:
+		o.runAll(step.commands)
+	}
+}
+
+func (s *shop) workBeforeBackup() {
+	s.start(s.consumeCommands, s.consumeKafka)
+	s.exec(tables)
+	if s.topic != nil {
+		s.produce(messagesInBackup...)
+		s.await(len(messagesInBackup), "orders")
+	}
+	s.await(1, "ackafter.workers where subscriber_id = 'ackafter.outbox/orders'")
+	s.stop()
+
+	s.start()
+	s.request(requestsInBackup...)
+	s.exec("update ackafter.outbox set created_at = created_at - $1::interval", longAgo)
+	s.stop()
+}
+
+func (s *shop) workAfterBackup() {
+	s.provider.setUnreachable("unsent")
+	s.start(s.consumeKafka, s.consumeForBilling, s.consumeCommands)
+	s.request(lostRequests...)
+	if s.topic != nil {
+		s.produce(lostMessages...)
+		s.await(s.produced, "ackafter.processed_messages where subscriber_id = 'shop'")
+		s.await(s.produced, "invoices")
+	}
+	s.makeExpiriesDue()
+	for subject := range s.expectedEffects() {
+		if !strings.Contains(subject, "unsent") {
+			poll.Until(s.t, "the provider has "+subject, func() bool { return s.provider.has(subject) })
+		}
+	}
+}
+
+// makeExpiriesDue lets time pass for the scheduled events. It needs no running app.
+func (s *shop) makeExpiriesDue() {
+	pool := pgtest.Pool(s.t, s.url)
+	defer pool.Close()
+	_, err := pool.Exec(s.t.Context(), "update ackafter.outbox_scheduled set not_before = now() - $1::interval", longAgo)
+	require.NoError(s.t, err)
+}
+
+// expectedEffects has one effect for each call, and for the expiry of each unpaid order.
+func (s *shop) expectedEffects() map[string]int {
+	work := slices.Concat(requestsInBackup, lostRequests)
+	if s.topic != nil {
+		work = slices.Concat(work, messagesInBackup, lostMessages)
+	}
+	effects := map[string]int{}
+	for _, subject := range work {
+		switch verb, key, _ := strings.Cut(subject, " "); {
+		case verb == "charge", verb == "payout":
+			effects[subject] = 1
+		case verb == "place" && strings.HasPrefix(key, "unpaid"):
+			effects["expire "+key] = 1
+		}
+	}
+	return effects
+}
+
+func (s *shop) audit() {
+	for _, table := range []string{"outbox_scheduled", "outbox", "failed_messages"} {
+		s.await(0, "ackafter."+table)
+	}
+	s.await(s.produced, "invoices")
+	want := s.expectedEffects()
+	rows, _ := s.app.Pool().Query(s.t.Context(), "select subject from booked")
+	booked, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	require.NoError(s.t, err)
+	assert.ElementsMatch(s.t, slices.Collect(maps.Keys(want)), booked)
+
+	s.stop()
+	want[warnedResend] = 2
+	assert.Equal(s.t, want, s.provider.effects)
+}
+
+// copyDatabase returns the URL of a copy of the database at source, which must have no connections.
+func copyDatabase(t *testing.T, server, source string) string {
+	u, err := url.Parse(source)
+	require.NoError(t, err)
+	name := strings.TrimPrefix(u.Path, "/")
+	pool := pgtest.Pool(t, server)
+	t.Cleanup(pool.Close)
+	_, err = pool.Exec(t.Context(), "create database "+name+"_backup template "+name)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		_, err := pool.Exec(context.Background(), "drop database "+name+"_backup with (force)")
+		require.NoError(t, err)
+	})
+	u.Path += "_backup"
+	return u.String()
+}
