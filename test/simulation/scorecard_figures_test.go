@@ -13,6 +13,9 @@ type figures struct {
 	// onTime is the percentage of healthy messages that were handled within trafficOnTime. Healthy messages
 	// are sent during the fault, and neither need the provider nor share a key with one that does. If the fault
 	// affects all messages, those of the trialAftermath after catching up count instead.
+	//
+	// Postponed messages are counted separately, and the lower percentage applies. For a provider with
+	// a rate limit, see incident.quota.
 	onTime int
 
 	// failedCalls is the number of calls to the provider that failed.

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"sync"
@@ -17,12 +18,18 @@ import (
 const (
 	trafficWarmUp = 30 * time.Second // before the provider begins to fail
 	trafficOnTime = 10 * time.Second // the longest delay of a message that is on time
+
+	trafficPostponement = 10 * time.Second // of a message that arrives early
 )
+
+var errEarly = errors.New("the order does not exist yet")
 
 // traffic is the producer and the handler of an incident. It records what happens to each message.
 type traffic struct {
 	incident
 	broker      *memory.Broker
+	accepted    *pacer // the calls within incident.quota
+	slowBegins  time.Time
 	faultBegins time.Time
 	faultEnds   time.Time
 	nextMessage time.Time
@@ -35,8 +42,10 @@ type traffic struct {
 
 type trafficMessage struct {
 	sent    time.Time
-	handled time.Time // zero until a call succeeds
+	limit   time.Duration // of its delay; see incident.onTimeLimit
+	handled time.Time     // zero until a call succeeds
 	calls   int
+	waited  bool // it has been postponed
 }
 
 // delay returns how long the message has waited for its successful call, or has waited so far.
@@ -51,9 +60,11 @@ func newTraffic(i incident) *traffic {
 	now := time.Now()
 	return &traffic{
 		incident:    i,
-		broker:      memory.New(),
-		faultBegins: now.Add(trafficWarmUp),
-		faultEnds:   now.Add(trafficWarmUp + i.lasts),
+		broker:      memory.NewWithConfig(memory.Config{Streams: i.partitions}),
+		accepted:    &pacer{interval: i.quota},
+		slowBegins:  now.Add(trafficWarmUp),
+		faultBegins: now.Add(trafficWarmUp + i.buildUp),
+		faultEnds:   now.Add(trafficWarmUp + i.buildUp + i.lasts),
 		nextMessage: now,
 	}
 }
@@ -75,7 +86,7 @@ func (tr *traffic) flow() {
 func (tr *traffic) publish() {
 	tr.mu.Lock()
 	n := len(tr.messages)
-	tr.messages = append(tr.messages, trafficMessage{sent: time.Now()})
+	tr.messages = append(tr.messages, trafficMessage{sent: time.Now(), limit: tr.onTimeLimit(n)})
 	tr.mu.Unlock()
 	tr.broker.Publish(&consumer.Message{
 		ID:   strconv.Itoa(n),
@@ -97,13 +108,27 @@ func (tr *traffic) handle(_ context.Context, tx pgx.Tx, messages []*consumer.Mes
 		numbers = append(numbers, n)
 		keys = append(keys, string(m.Key))
 	}
+	if tr.postpones(numbers[0]) {
+		return consumer.Postpone(trafficPostponement, time.Hour, errEarly)
+	}
 	if !tr.call(numbers[0]) {
-		time.Sleep(tr.failure + time.Millisecond) // a retry loop without a delay must not stop the clock
+		time.Sleep(tr.failureTime(numbers[0]) + time.Millisecond) // a retry loop without a delay must not stop the clock
 		return tr.err
 	}
 	time.Sleep(tr.work)
 	tr.markHandled(numbers)
 	return inbox.Queue(tx, "insert into effects (number, key) select * from unnest($1::int[], $2::text[])", numbers, keys)
+}
+
+// postpones reports whether this is the first attempt at a message that arrives early.
+func (tr *traffic) postpones(n int) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if !tr.isEarly(n) || tr.messages[n].waited {
+		return false
+	}
+	tr.messages[n].waited = true
+	return true
 }
 
 // call records a call for message n, and reports whether it succeeds.
@@ -112,17 +137,24 @@ func (tr *traffic) call(n int) bool {
 	defer tr.mu.Unlock()
 	call := tr.messages[n].calls
 	tr.messages[n].calls++
-	if tr.providerFails(n) && tr.failsCall(n, call) {
-		tr.failedCalls++
-		return false
+	if !tr.providerFails(n) || !tr.failsCall(n, call) {
+		return true
 	}
-	return true
+	if tr.quota > 0 && tr.accepted.Allow() {
+		return true
+	}
+	tr.failedCalls++
+	return false
 }
 
 // providerFails reports whether the provider that message n may need is faulty now. The caller holds tr.mu.
 func (tr *traffic) providerFails(n int) bool {
 	now := time.Now()
-	if tr.repaired || now.Before(tr.faultBegins) {
+	begins := tr.faultBegins
+	if tr.isSlow(n) {
+		begins = tr.slowBegins
+	}
+	if tr.repaired || now.Before(begins) {
 		return false
 	}
 	return now.Before(tr.faultEnds) || !tr.recovers(n)
@@ -160,7 +192,7 @@ func (tr *traffic) caughtUp() bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	for n, m := range tr.messages {
-		overdue := m.handled.IsZero() && m.delay() > trafficOnTime
+		overdue := m.handled.IsZero() && m.delay() > m.limit
 		if overdue && tr.recovers(n) {
 			return false
 		}
@@ -168,13 +200,13 @@ func (tr *traffic) caughtUp() bool {
 	return true
 }
 
-// unaffected returns the messages that were sent during the fault, and did not need the provider.
-func (tr *traffic) unaffected() (messages []trafficMessage) {
+// duringFault returns the selected messages that were sent during the fault.
+func (tr *traffic) duringFault(selects func(n int) bool) (messages []trafficMessage) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	for n, m := range tr.messages {
 		duringFault := !m.sent.Before(tr.faultBegins) && m.sent.Before(tr.faultEnds)
-		if duringFault && !tr.affects(n) {
+		if duringFault && selects(n) {
 			messages = append(messages, m)
 		}
 	}
