@@ -9,6 +9,10 @@ import (
 
 // unpublishedSet remembers final failures that could not be published as dead letters, so
 // that only the publication is repeated. Losing an entry costs one extra attempt.
+//
+// The final failure is not stored, because its row would then wait for an operator and never reach the
+// dead-letter queue. Without this set, each probe of that queue would therefore call the handler again: every
+// few seconds for as long as the outage lasts, and beyond the attempts that the Config allows.
 type unpublishedSet struct {
 	mu        sync.Mutex
 	byID      map[string]Failure

@@ -43,7 +43,9 @@ func (w *worker[Tx]) publishDeadLetter(ctx context.Context, t *task) Verdict {
 }
 
 // isUntriedDeadLetter reports whether t is a dead letter that has not failed to be published.
-// It may be published during an outage of the destination, because its success would end that.
+// It may be published while the runner is paused for the destination. Only its success can show that the error
+// is limited to one dead letter, which would otherwise pause all messages for deadLetterPauseLimit, or
+// indefinitely if its publication times out.
 func (w *worker[Tx]) isUntriedDeadLetter(t *task) bool {
 	untried := t.aside != nil && t.aside.stage == asideReady
 	return untried && w.policy.goesToDeadLetter(t.aside.failure)
