@@ -256,6 +256,23 @@ func TestDeadLetterAfterRetryLater(t *testing.T) {
 	})
 }
 
+func TestDeadLetterOfASlowMessageKeepsThePause(t *testing.T) {
+	onDead(t, func(t *testing.T, f *fixture, _ *asideInbox, l *fakeDeadLetter) {
+		f.cfg.Attempts = 1
+		f.cfg.RetryLater = []time.Duration{time.Minute}
+		f.cfg.Handler = handler(func(context.Context, *Tx, *message) error {
+			time.Sleep(10 * time.Second)
+			return io.EOF
+		})
+		l.failAll(io.ErrClosedPipe)
+		f.broker.Publish(msg("a"))
+		f.start()
+		advance(3 * time.Minute)
+		require.Len(t, f.log.with(paused), 1)
+		require.Empty(t, f.log.with(resumed))
+	})
+}
+
 // The poller's record of an unpublished failure must not skip the last attempt of a returned message.
 func TestDeadLetterSentBackHasItsLastAttempt(t *testing.T) {
 	onDead(t, func(t *testing.T, f *fixture, in *asideInbox, l *fakeDeadLetter) {
