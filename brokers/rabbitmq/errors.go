@@ -22,8 +22,8 @@ var (
 	errClosed     = errors.New("rabbitmq: the channel was closed")
 	errUnreadable = errors.New("rabbitmq: the client cannot read a message, probably because its headers are too large or too deeply nested; " +
 		"it blocks all later messages: remove it from the queue")
-	errUndeliverable = errors.New("rabbitmq: a message cannot be delivered, because sending it ends the subscription; " +
-		"it blocks all later messages: find the cause in the broker's log, and remove it from the queue")
+	errUndeliverable = errors.New("rabbitmq: a message cannot be delivered, or the network keeps failing: several subscriptions in a row " +
+		"have ended as they began; if the broker's log blames a message, remove it from the queue, because it blocks all later ones")
 	errServeReturned = errors.New("rabbitmq: serve returned before the stream ended")
 )
 

@@ -71,7 +71,11 @@ func (s *healthTracker) recordUndeliverable(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.undeliverable = fmt.Errorf("%w (queue %q, since %s)", cause, s.queue, time.Now().Format(time.RFC3339))
-	s.log.Error("a message cannot be delivered; receiving one at a time, so that the queue drops no others with it", "error", cause)
+	problem := "a message cannot be delivered" // alerts select this text
+	if errors.Is(cause, errUndeliverable) {
+		problem += ", or the network keeps failing"
+	}
+	s.log.Error(problem+"; receiving one at a time, so that the queue drops no others with it", "error", cause)
 }
 
 // recordDeliverable records and logs that the full prefetch applies again.

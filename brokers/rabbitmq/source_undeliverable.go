@@ -34,7 +34,8 @@ const (
 	deliveryNormal deliveryState = iota
 	// deliverySuspect follows a repeated subscription that was lost during its first deliveries.
 	deliverySuspect
-	// deliveryBlocked means that a single message has ended a subscription. Health reports it.
+	// deliveryBlocked means that a subscription with a prefetch of one has ended in the same way. Health reports it.
+	// A socket that closes does not show whether a message or the network is the cause.
 	deliveryBlocked
 )
 

@@ -194,7 +194,7 @@ func TestUndeliverableMessageIsReportedUntilItIsRemoved(t *testing.T) {
 	poll.Until(t, "many subscriptions have ended", func() bool { return ended.Load() >= 10 })
 	require.Zero(t, unreported.Load(), "subscriptions during which the source was healthy")
 	require.False(t, r.Health().OK())
-	require.Contains(t, r.Health().Reason, "a message cannot be delivered")
+	require.Contains(t, r.Health().Reason, "a message cannot be delivered, or the network keeps failing")
 
 	poll.Until(t, "the message is removed", func() bool {
 		n, err := c.ch.QueuePurge(c.queue, false)
