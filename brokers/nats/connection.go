@@ -144,3 +144,25 @@ func (c *connection) stream(ctx context.Context, name string) (stream jetstream.
 	})
 	return stream, err
 }
+
+// streamName requests the name of the stream that stores a subject.
+func (c *connection) streamName(ctx context.Context, subject string) (name string, err error) {
+	err = c.request(ctx, c.apiSubject("STREAM.NAMES"), func(ctx context.Context) (err error) {
+		name, err = c.js.StreamNameBySubject(ctx, subject)
+		return err
+	})
+	return name, err
+}
+
+// streamSubjects requests the name and all subjects of the stream that stores a subject.
+func (c *connection) streamSubjects(ctx context.Context, subject string) (name string, patterns []string, err error) {
+	name, err = c.streamName(ctx, subject)
+	if err != nil {
+		return "", nil, err
+	}
+	stream, err := c.stream(ctx, name)
+	if err != nil {
+		return "", nil, err
+	}
+	return name, stream.CachedInfo().Config.Subjects, nil
+}

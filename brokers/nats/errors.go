@@ -2,6 +2,7 @@ package nats
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -21,6 +22,11 @@ var (
 	errEnded      = errors.New("nats: the stream has ended, so the message will be delivered again")
 	errClosed     = errors.New("nats: the connection in the field JetStream is closed: open it with MaxReconnects(-1), and close it last")
 )
+
+// unavailableError reports that a stream exists but does not respond, as during the election of its leader.
+type unavailableError struct{ stream string }
+
+func (e *unavailableError) Error() string { return fmt.Sprintf("stream %q is unavailable", e.stream) }
 
 // The server's error codes for which package jetstream has no name.
 const (

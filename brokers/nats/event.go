@@ -18,9 +18,9 @@ import (
 const maxSubjectBytes = 3900
 
 // encode converts an event. It rejects what the client would alter, or the server would misread.
-func encode(m *consumer.Message) (*natsgo.Msg, error) {
-	if err := checkSubject(m.Topic); err != nil {
-		return nil, fmt.Errorf("nats: the topic %.80q is not a subject for events: %w", m.Topic, err)
+func encode(m *consumer.Message, subject string) (*natsgo.Msg, error) {
+	if err := checkSubject(subject); err != nil {
+		return nil, fmt.Errorf("nats: %.80q is not a subject for events: %w", subject, err)
 	}
 	h := natsgo.Header{}
 	for _, header := range m.Headers {
@@ -52,7 +52,7 @@ func encode(m *consumer.Message) (*natsgo.Msg, error) {
 			}
 		}
 	}
-	return &natsgo.Msg{Subject: m.Topic, Header: h, Data: m.Body}, nil
+	return &natsgo.Msg{Subject: subject, Header: h, Data: m.Body}, nil
 }
 
 // describesDelivery reports whether a header, which a handler may have forwarded, applies only to the
