@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
@@ -69,9 +68,7 @@ func TestClusterLosesLeaders(t *testing.T) {
 		for i := round * each; i < (round+1)*each; i++ {
 			events = append(events, outbox.Event{Topic: subject, Key: fmt.Sprint(i % keys), Body: fmt.Append(nil, i)})
 		}
-		require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
-			return outbox.Writer{Schema: db.Schema}.Write(t.Context(), tx, events...)
-		}))
+		writeEvents(t, db, events...)
 		poll.Until(t, "progress", func() bool { return db.Processed(t) > round*each })
 		for name, node := range nodes {
 			leads := node.JetStreamIsConsumerLeader(server.DEFAULT_GLOBAL_ACCOUNT, streamName, consumerName)

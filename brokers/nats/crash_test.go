@@ -35,6 +35,12 @@ func startChild(t *testing.T, test string, arguments ...any) *subprocess.Process
 	return subprocess.Start(t, cmd)
 }
 
+func startServerProcess(t *testing.T, port uint16, dir string) *subprocess.Process {
+	p := startChild(t, "TestServerProcess", port, dir)
+	p.AwaitOutput("ready")
+	return p
+}
+
 // Guarantee: I1, I2, B8.
 func TestKilledWorkersAndServersLoseNothing(t *testing.T) {
 	t.Parallel()
@@ -42,12 +48,7 @@ func TestKilledWorkersAndServersLoseNothing(t *testing.T) {
 	db := newLedger(t)
 	dir := storeDir(t)
 	address := netip.MustParseAddrPort(porttest.Address(t))
-	startNATS := func() *subprocess.Process {
-		p := startChild(t, "TestServerProcess", address.Port(), dir)
-		p.AwaitOutput("ready")
-		return p
-	}
-	natsServer := startNATS()
+	natsServer := startServerProcess(t, address.Port(), dir)
 	b := connect(t, address.String())
 	b.setStream(jetstream.StreamConfig{})
 	b.setConsumer(jetstream.ConsumerConfig{AckWait: 250 * time.Millisecond})
@@ -65,7 +66,7 @@ func TestKilledWorkersAndServersLoseNothing(t *testing.T) {
 		t.Log("stopping the server after", db.Processed(t), "messages")
 		stop()
 		<-natsServer.Exited()
-		natsServer = startNATS()
+		natsServer = startServerProcess(t, address.Port(), dir)
 	}
 	poll.Until(t, "a connection", func() bool { return b.js.Conn().FlushTimeout(time.Second) == nil })
 	requireEffects(t, b, db, messages)

@@ -121,6 +121,13 @@ func (b *broker) info() *jetstream.ConsumerInfo {
 	return c.CachedInfo()
 }
 
+// stored returns the number of messages in the stream. The consumer's NumPending lags behind a confirmation.
+func (b *broker) stored() int {
+	stream, err := b.js.Stream(b.t.Context(), streamName)
+	require.NoError(b.t, err)
+	return int(stream.CachedInfo().State.Msgs)
+}
+
 // source returns a source for the consumer. It fills in the fields of cfg that are empty.
 func (b *broker) source(cfg nats.Config) *nats.Source {
 	if cfg.JetStream == nil {
@@ -135,7 +142,11 @@ func (b *broker) source(cfg nats.Config) *nats.Source {
 }
 
 func newPublisher(t testing.TB, url string) *nats.Publisher {
-	p, err := nats.NewPublisher(nats.PublisherConfig{URL: url})
+	return newRoutingPublisher(t, url, nil)
+}
+
+func newRoutingPublisher(t testing.TB, url string, subject func(*consumer.Message) string) *nats.Publisher {
+	p, err := nats.NewPublisher(nats.PublisherConfig{URL: url, Subject: subject})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = p.Close() })
 	return p

@@ -21,6 +21,8 @@ const (
 	headerKeyEncoding = "ackafter-key-encoding"
 	// headerPin is added by the server to the deliveries of a pinned consumer.
 	headerPin = "Nats-Pin-Id"
+	// headerSize is added by the server when it leaves out a body.
+	headerSize = "Nats-Msg-Size"
 )
 
 // newMessage converts a delivery. keyOf is Config.Key.

@@ -2,9 +2,11 @@ package nats_test
 
 import (
 	"errors"
+	"net/netip"
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -14,6 +16,8 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/testutil/porttest"
 )
 
 func event(id, topic, body string) *consumer.Message {
@@ -81,7 +85,7 @@ func TestFullStreamIsBackPressure(t *testing.T) {
 
 		b.setStream(jetstream.StreamConfig{})
 		require.Nil(t, p.Publish(t.Context(), ms[1:]))
-		require.EqualValues(t, 3, b.info().NumPending)
+		require.Equal(t, 3, b.stored(), name)
 	}
 }
 
@@ -95,7 +99,7 @@ func TestSubjectWithoutAStreamOrAPermissionIsAFailedAttempt(t *testing.T) {
 
 	// Without the permission to compare, a duplicate is sent again.
 	require.NoError(t, publish(t, p, event("a", subject, "")))
-	assert.EqualValues(t, 2, b.info().NumPending)
+	assert.Equal(t, 2, b.stored())
 }
 
 func TestUnavailableServerIsAnOutage(t *testing.T) {
@@ -111,6 +115,32 @@ func TestUnavailableServerIsAnOutage(t *testing.T) {
 	proxy.CutBefore(faultproxy.Reply, `"seq":2`)
 	assert.ErrorIs(t, publish(t, p, event("b", subject, "")), consumer.ErrOutage)
 	assert.ErrorIs(t, publish(t, p, event("b", subject, "")), consumer.ErrOutage)
+}
+
+func TestUnreachableHubCostsNoAttemptWithItsDomain(t *testing.T) {
+	t.Parallel()
+	address := netip.MustParseAddrPort(porttest.Address(t))
+	hub := startServer(t, server.Options{
+		ServerName:      "hub",
+		JetStreamDomain: "hub",
+		LeafNode:        server.LeafNodeOpts{Host: "127.0.0.1", Port: int(address.Port())},
+	})
+	leaf := startServer(t, server.Options{
+		ServerName:      "leaf",
+		JetStreamDomain: "leaf",
+		LeafNode:        server.LeafNodeOpts{Remotes: []*server.RemoteLeafOpts{{URLs: server.RoutesFromStr("nats://" + address.String())}}},
+	})
+	connect(t, hub.ClientURL()).setStream(jetstream.StreamConfig{})
+	js, err := jetstream.NewWithDomain(connect(t, leaf.ClientURL()).js.Conn(), "hub")
+	require.NoError(t, err)
+	p, err := nats.NewPublisher(nats.PublisherConfig{JetStream: js})
+	require.NoError(t, err)
+	poll.Until(t, "a connection to the hub", func() bool { return publish(t, p, event("a", subject, "")) == nil })
+
+	hub.Shutdown()
+	poll.Equal(t, "connections to the hub", 0, leaf.NumLeafNodes)
+	assert.ErrorIs(t, publish(t, p, event("b", subject, "")), consumer.ErrOutage)
+	requireFailedAttempt(t, publish(t, newPublisher(t, leaf.ClientURL()), event("b", subject, "")), "the hub's domain")
 }
 
 func TestDuplicateWindowDropsOnlyCopies(t *testing.T) {
@@ -129,6 +159,47 @@ func TestDuplicateWindowDropsOnlyCopies(t *testing.T) {
 		assert.Equal(t, want, event(got.ID, got.Topic, string(got.Body)))
 		assert.Equal(t, want == original, got.Headers.Get(jetstream.MsgIDHeader) == "a")
 	}
+}
+
+func TestEventThatAWorkQueueHasDeletedKeepsItsMessageID(t *testing.T) {
+	t.Parallel()
+	b := connect(t, startServer(t, server.Options{}).ClientURL())
+	b.setStream(jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy})
+	b.setConsumer(jetstream.ConsumerConfig{})
+	p := newPublisher(t, b.url)
+	next, _ := leasetest.Receive(t, b.source(nats.Config{}))
+	for range 2 {
+		require.NoError(t, publish(t, p, event("a", subject, "")))
+		got := next()
+		assert.Equal(t, "a", got.Headers.Get("message-id"))
+		require.NoError(t, got.Stream.Ack(t.Context(), got.Message))
+		poll.Equal(t, "stored messages", 0, b.stored)
+	}
+}
+
+func TestSubjectFunction(t *testing.T) {
+	t.Parallel()
+	b := newBroker(t, jetstream.ConsumerConfig{})
+	p := newRoutingPublisher(t, b.url, func(m *consumer.Message) string {
+		if m.ID == "panic" {
+			panic("no subject")
+		}
+		return string(m.Body)
+	})
+	next, _ := leasetest.Receive(t, b.source(nats.Config{}))
+	for body, want := range map[string]string{"payments.chosen": "payments.chosen", "": subject} {
+		m := event(want, subject, body)
+		assert.Equal(t, want, p.Target(m).Name)
+		require.NoError(t, publish(t, p, m))
+		assert.Equal(t, want, next().Topic)
+	}
+	assert.True(t, consumer.IsPermanent(publish(t, p, event("a", subject, "payments.*"))))
+
+	ms := []*consumer.Message{event("panic", subject, ""), event("later", subject, "payments.other")}
+	assert.Equal(t, subject, p.Target(ms[0]).Name)
+	results := p.Publish(t.Context(), ms)
+	requireFailedAttempt(t, results[0], "Subject panicked: no subject")
+	assert.ErrorIs(t, results[1], brokers.ErrNotSent)
 }
 
 func TestForwardedHeadersDescribeTheNewEvent(t *testing.T) {

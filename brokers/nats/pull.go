@@ -17,7 +17,7 @@ import (
 // pullRequest is the body of a request for messages.
 type pullRequest struct {
 	Batch    int           `json:"batch"`
-	MaxBytes int           `json:"max_bytes"`
+	MaxBytes int           `json:"max_bytes,omitempty"`
 	Expires  time.Duration `json:"expires"`
 	Group    string        `json:"group,omitempty"`
 	Pin      string        `json:"id,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
@@ -39,11 +40,14 @@ func TestREADMEProgramsBookAPayment(t *testing.T) {
 		return subprocess.Start(t, cmd)
 	}
 	require.NoError(t, start(programs[0]).Wait())
+	_, err = connect(t, url).js.Publish(t.Context(), "payments.refunded.7", []byte(`{"account": 7, "cents": 1}`), jetstream.WithMsgID("refund"))
+	require.NoError(t, err)
 	worker := start(programs[1])
 	publisher := start(programs[2])
 	worker.Await("the payment", func() bool { return db.Int(t, "select balance from public.accounts") == 250 })
 	publisher.Stop()
 	worker.Stop()
+	require.Equal(t, 250, db.Int(t, "select balance from public.accounts"), "the refund was booked")
 }
 
 // build compiles a program, which must not link the server.
