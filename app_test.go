@@ -28,6 +28,7 @@ import (
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/steps"
@@ -145,6 +146,9 @@ func TestSlowConsumersDoNotStarveAnother(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{0, 5} {
 		t.Run(fmt.Sprint("pool_max_conns=", size), func(t *testing.T) {
+			if size == 0 {
+				testmain.SkipIfQuick(t)
+			}
 			t.Parallel()
 			f := newFixture(t)
 			if size > 0 {

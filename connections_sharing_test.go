@@ -19,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -97,6 +98,7 @@ func TestBusyPartGetsHalfOfThePoolAndThePublisherContinues(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{2, 4, 6, 10, 16} {
 		t.Run(fmt.Sprint("a consumer with pool_max_conns=", size), func(t *testing.T) {
+			skipFurtherPoolSize(t, size)
 			f := newFixture(t)
 			f.cfg.DatabaseURL = withPoolSize(t, f.cfg.DatabaseURL, size)
 			s := startService(f, size)
@@ -109,6 +111,7 @@ func TestBusyPartGetsHalfOfThePoolAndThePublisherContinues(t *testing.T) {
 			s.requirePublishing()
 		})
 		t.Run(fmt.Sprint("a route with a Config.Pool of ", size), func(t *testing.T) {
+			skipFurtherPoolSize(t, size)
 			f := newFixture(t)
 			f.usePool(size)
 			s := startService(f, 1)
@@ -121,6 +124,13 @@ func TestBusyPartGetsHalfOfThePoolAndThePublisherContinues(t *testing.T) {
 			s.fillPool()
 			s.requirePublishing()
 		})
+	}
+}
+
+// skipFurtherPoolSize leaves every size to make test-all, except for pgx's default on a small machine.
+func skipFurtherPoolSize(t *testing.T, size int) {
+	if size != 4 {
+		testmain.SkipIfQuick(t)
 	}
 }
 
