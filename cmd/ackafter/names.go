@@ -17,7 +17,7 @@ type directory struct{ status *service.Status }
 func (c *invocation) readDirectory(ctx context.Context) (directory, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s, err := service.Read(ctx, c.pool, c.schema)
+	s, err := service.ReadNames(ctx, c.pool, c.schema)
 	return directory{s}, err
 }
 
@@ -179,7 +179,7 @@ func (c *invocation) noteNameAsID(ctx context.Context) {
 	if len(c.operands) != 1 {
 		return
 	}
-	s, err := service.ReadWorkers(ctx, c.pool, c.schema) // the whole status costs too much for a hint
+	s, err := service.ReadWorkers(ctx, c.pool, c.schema) // enough for a hint
 	if err != nil {
 		return
 	}

@@ -141,3 +141,15 @@ func TestUnknownNameGetsTheNearestOne(t *testing.T) {
 	s.requireOutput(1, "pause --reason test --destination partnres", `(did you mean "outbox/partners"?)`)
 	require.Zero(t, s.Due())
 }
+
+// The whole status is expensive on a large schema. Only it reads the locked table.
+func TestNameIsResolvedWithoutTheWholeStatus(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.Fill("ackafter.outbox/partners", 1, "rejected")
+	lock, err := s.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { _ = lock.Rollback(t.Context()) }()
+	_, err = lock.Exec(t.Context(), s.SQL("lock %s.api_idempotency"))
+	require.NoError(t, err)
+	s.requireOutput(0, "failures list --subscriber outbox/partners", "rejected")
+}
