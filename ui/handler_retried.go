@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/operator"
 )
 
 // retriedRow is one message on the page that follows a retry of selected rows.
@@ -65,34 +66,33 @@ func (h *Handler) retried(w http.ResponseWriter, r *http.Request, f failures.Fil
 	})
 }
 
-// lookUpAllRetried returns the records of messages, without their bodies. The page refreshes for as long as
-// some are set aside, so it reads all of those with one query.
+// lookUpAllRetried returns the states of messages, and the summaries of those that are set aside. The page
+// refreshes every second, so the number of queries must not depend on the number of rows.
 func (h *Handler) lookUpAllRetried(ctx context.Context, messages []failures.Match) ([]failures.Record, error) {
 	setAside, err := h.store.List(ctx, failures.Filter{Messages: messages}, failures.ListOptions{Limit: len(messages)})
 	if err != nil {
 		return nil, err
 	}
-	found := map[failures.Match]failures.Record{}
+	summaries := map[failures.Match]failures.Summary{}
 	for _, m := range setAside.Messages {
-		found[failures.Match{Subscriber: m.Subscriber, ID: m.ID}] = failures.Record{
-			Subscriber: m.Subscriber,
-			ID:         m.ID,
-			State:      failures.StateSetAside,
-			Message:    &failures.Message{Summary: m},
-		}
+		summaries[failures.Match{Subscriber: m.Subscriber, ID: m.ID}] = m
+	}
+	states, err := operator.States(ctx, h.pool, h.cfg.Schema, messages)
+	if err != nil {
+		return nil, err
 	}
 	records := make([]failures.Record, len(messages))
 	for i, m := range messages {
-		record, ok := found[m]
-		if !ok {
+		record := failures.Record{Subscriber: m.Subscriber, ID: m.ID, State: states[i]}
+		summary, isListed := summaries[m]
+		switch {
+		case record.State == failures.StateSetAside && isListed:
+			record.Message = &failures.Message{Summary: summary}
+		case record.State == failures.StateSetAside: // it was restored between the two queries
 			record, err = h.lookUpRetried(ctx, m.Subscriber, m.ID)
-			if err != nil {
-				return nil, err
-			}
 		}
-		record.Original = nil // one body at a time in memory
-		if record.Message != nil {
-			record.Message.Body = nil
+		if err != nil {
+			return nil, err
 		}
 		records[i] = record
 	}

@@ -101,14 +101,14 @@ func (w retryWatch) outcomeOf(r failures.Record) outcome {
 	case isEvent && r.State == failures.StateUnknown: // a dispatcher deletes the record with the row
 		return outcome{
 			Title: "Published",
-			Text:  "The retry has succeeded, unless the event was deleted with SQL.",
+			Text:  "The retry has succeeded.",
 			Tone:  "ok",
 			final: true,
 		}
 	case !isEvent && r.State == failures.StateProcessed:
 		return outcome{
 			Title: "Processed",
-			Text:  "The retry has succeeded, unless the message was deleted with SQL.",
+			Text:  "The retry has succeeded.",
 			Tone:  "ok",
 			final: true,
 		}
