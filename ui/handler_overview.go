@@ -26,6 +26,8 @@ type overview struct {
 	Sample int64
 	// OfDestination is set if the charts are those of a dispatcher, which reports neither delay nor lag.
 	OfDestination bool
+	// ReportsLag is set if a source of the charted subscribers measures its lag.
+	ReportsLag bool
 }
 
 func (h *Handler) overview(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
@@ -58,6 +60,7 @@ func (h *Handler) overview(w http.ResponseWriter, r *http.Request, f failures.Fi
 		return err
 	}
 	_, o.OfDestination = status.Destination(f.Subscriber)
+	o.ReportsLag = reportsLag(s, f.Subscriber)
 	return h.render(w, r, page{
 		Template: "overview",
 		Title:    "Overview",
@@ -84,6 +87,14 @@ func (h *Handler) activity(ctx context.Context, subscriber, chosen string) (*act
 		return h.activity(ctx, subscriber, lastDay.Name)
 	}
 	return newActivityCharts(period, activity), nil
+}
+
+// reportsLag reports whether a worker of a subscriber, or of any if name is empty, has a lag in its last report.
+func reportsLag(s *status.Status, name string) bool {
+	hasLag := func(w status.Worker) bool { return w.Lag != nil }
+	return slices.ContainsFunc(s.Subscribers, func(sub *status.Subscriber) bool {
+		return (name == "" || sub.Name == name) && slices.ContainsFunc(sub.Workers, hasLag)
+	})
 }
 
 // level is the overall state that a page shows in its title and its banner.

@@ -14,6 +14,7 @@ var (
 type span struct {
 	Text string
 	Code bool
+	Link string // empty unless the text is a link
 }
 
 // ownText splits advice that the library has written.
