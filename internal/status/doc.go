@@ -1,0 +1,62 @@
+// Package status decides whether anything is wrong with a service. `ackafter status`, `ackafter check`,
+// the overview of the web UI and the alerts of package otel all show its findings, so they agree.
+//
+// [Read] collects facts from the tables, in a time that does not grow with a backlog. Each query covers all
+// subscribers or destinations, which share its budget of rows. Texts are not escaped. The JSON form is the
+// output of `ackafter status --json`. The same rules apply to every source:
+//
+//   - They count messages, not attempts. A message that is in a handler does not wait.
+//   - Failures matter if they are many or old, or if nothing succeeds.
+//   - A backlog is judged by how long it is known to have waited or, if it shrinks, by how long it will last.
+//   - Progress is a message that succeeds, whatever state the workers are in.
+//   - An incident has one finding that needs attention. Its symptoms are notes. The exception is a backlog at a
+//     broker, which usually keeps its level beside its cause.
+//
+// To add a finding, add its [Code], and list a method of reader in [Read] that calls Status.addWait. The CLI,
+// the web UI and the alerts need no change.
+//
+// Thresholds and intervals that no setting controls are today's values, not promises. The table maxWait in
+// finding.go has those of the findings that depend only on a duration. The others follow.
+//
+// # Workers
+//
+// A busy worker stores a heartbeat every 2 s, and an idle one every 6 s, or every 30 s while vacuum is held back.
+// A worker is lost 9 s after its heartbeat was due. A subscriber has no workers once the last one is lost, has
+// failed, or was shut down 20 s ago. Its heartbeats are kept for a week.
+//
+// A handler is hung after two thirds of its timeout, and at least 10 s. A message is stuck once it has held up its
+// stream for half of consumer.Config.StallAfter. A worker is blocked if it is stalled, or has waited 20 s for a
+// dependency, also at its start. That is a warning if other workers succeed or have nothing to do. What a worker
+// has reported outlasts it by up to 45 s, so that a deployment does not interrupt a finding.
+//
+// A crash is reported for 10 minutes: as a warning until the worker is replaced, and then as a note. If a replacement
+// crashes too, the finding stays a warning, and is critical while the crashes continue and no message is handled.
+// That loop has ended once a worker has run for 2 minutes, and twice as long as the last one that crashed.
+//
+// # Failures
+//
+// The failure ratio covers the last 10 s, and reaches back up to 5 minutes until it has 20 outcomes. A message
+// counts as failed from its first failed attempt. The ratio is critical at one half, with at least 10 failures.
+//
+// A standstill consists of the messages since the last success that have failed, wait for a dependency, or are
+// blocked behind such a message. Postponed messages do not count. It is critical in three cases:
+//
+//   - 3 messages were stored over 5 minutes or more.
+//   - 10 messages with 3 keys were stored, the first of them 20 s ago.
+//   - Messages with 3 keys were stored, and most of them wait for a dependency.
+//
+// A success, a pause or discarding the messages ends a standstill, but a restart does not. Neither rule is critical
+// if all recent failures of a destination are for one webhook receiver.
+//
+// Fewer failures are a warning if one has lasted 15 minutes, 10 messages are retrying or blocked, or
+// messages with 2 keys have failed since the last success.
+//
+// # Backlogs
+//
+// A backlog that shrinks is a warning if it will last more than an hour. Any other is judged by its age. An old
+// timestamp alone makes nothing critical, because a producer may send old events or have a wrong clock.
+//
+// The trend of a backlog in PostgreSQL is an estimate. Each handled message whose timestamp is over 30 s old counts as
+// one that has left the backlog. If a provider's webhooks are that old when they arrive, those of healthy keys
+// count too, and the backlog of one overloaded key can seem to shrink.
+package status
