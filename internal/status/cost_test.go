@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -75,4 +76,17 @@ func TestRareReasonIsFoundWithoutReadingTheOthers(t *testing.T) {
 	_, pages := costOf(t, db, (*reader).pauses, (*reader).standstills, (*reader).dependencies, (*reader).postponed)
 	require.Positive(t, pages)
 	require.Less(t, pages, 600)
+}
+
+func TestOldEventsAreNotReadForTheRateOfArrivals(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.MustExec(t, eventRows("", 4000, "2 h", "1 h"))
+	db.MustExec(t, "cluster %s.outbox using outbox_pkey; update %s.outbox set id = '' where mod(seq, 3) = 0") // so that each row costs a page
+	_, arrivals := costOf(t, db, func(r *reader, ctx context.Context) {
+		r.subscriber(dispatcher).Waiting = Queue{Count: Count{N: 4000}, Oldest: r.status.At.Add(-2 * time.Hour)}
+		r.eventArrivals(ctx)
+	})
+	require.Positive(t, arrivals)
+	require.Less(t, arrivals, 200)
 }

@@ -43,7 +43,7 @@
 //
 //   - 3 messages were stored over 5 minutes or more.
 //   - 10 messages with 3 keys were stored, the first of them 20 s ago.
-//   - Messages with 3 keys were stored, and most of them wait for a dependency.
+//   - Most of them wait for a dependency, and nothing had succeeded for 20 s when the latest was stored.
 //
 // A success, a pause or discarding the messages ends a standstill, but a restart does not. Neither rule is critical
 // if all recent failures of a destination are for one webhook receiver.

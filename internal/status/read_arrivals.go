@@ -18,18 +18,18 @@ const (
 )
 
 // arrivalsSQL returns the recent arrivals per second of each queue, and the range of its sequence values. It
-// reads the newest $3 rows of each shard, and extrapolates if all of them are recent. Rows that have already
-// left are not counted, just as heartbeat.Outflow does not count them.
+// reads each shard from its newest row to the first that is not recent, and extrapolates if that takes more
+// than $3 rows. Rows that have already left are not counted, just as heartbeat.Outflow does not count them.
 //
 // %[1]s is the table, %[2]s its time column, %[3]s the condition for a queue and a shard, and %[4]d
 // the number of shards. $1 has the names of the queues, and $2 their periods in seconds.
-const arrivalsSQL = `select name, sum(rate), coalesce(max(last) - min(first) + 1, 0)
+const arrivalsSQL = `select name, sum(rate), max(last) - min(first) + 1
 from unnest($1::text[], $2::float8[]) queues (name, period), generate_series(0, %[4]d - 1) shards (number), lateral (
-	select case when count(*) filter (where age < period) = $3::int8 then $3::int8 / greatest(max(age), 1)
-			else count(*) filter (where age < period) / period end as rate,
-		max(seq) as last,
-		(select seq from {schema}.%[1]s where %[3]s order by seq limit 1) as first
-	from (select seq, date_part('epoch', now() - %[2]s) as age from {schema}.%[1]s where %[3]s order by seq desc limit $3::int8) newest) rates
+	select case when age >= period then (n - 1) / period when n = $3::int8 then n / greatest(age, 1) else n / period end as rate,
+		last, (select seq from {schema}.%[1]s where %[3]s order by seq limit 1) as first
+	from (select date_part('epoch', now() - %[2]s) as age, row_number() over w as n, first_value(seq) over w as last, lead(seq) over w as older
+		from {schema}.%[1]s where %[3]s window w as (order by seq desc rows unbounded preceding) order by seq desc limit $3::int8) newest
+	where age >= period or n = $3::int8 or older is null limit 1) rates
 group by name`
 
 func (r *reader) eventArrivals(ctx context.Context) {
