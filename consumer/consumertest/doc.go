@@ -41,4 +41,17 @@
 // brokers/memory and assert on the results with [Inbox]. Package faultproxy injects network faults.
 //
 // docs/testing.md explains the failure reports.
+//
+// # Limits
+//
+// Run compares runs with each other, so it misses a mistake that has the same result in all of them, such as an
+// update that matches no row. Thresholds and intervals that no setting controls are today's values, not promises.
+//
+//   - Effects outside the test's schema are not compared, except calls through Env.HTTP. Nor are event IDs, the
+//     order and schedules of events, and step results.
+//   - Not every pair of messages is raced. Messages are of one kind if the handler sends the same SQL statements
+//     for them. Run races only the first message of each kind, for up to four kinds. If that message has no key,
+//     it runs beside a copy of itself with another ID, and otherwise beside the next message that has another key.
+//   - After a handler has returned, Run watches its goroutines for database writes for only two seconds.
+//   - If Case.Setup creates a PostgreSQL extension, Run moves it to the schema public, where it remains.
 package consumertest

@@ -16,6 +16,13 @@
 //	late_goroutine          no goroutine uses the transaction or writes after the handler has returned
 //	provider_response_lost  a step whose response is lost is not stored as refused
 //	changed_after_rollback  a different request does not commit with the step results of a failed one
+//
+// # Limits
+//
+// The limits of package consumertest apply here too. Two requests are not raced if idempotency.Config.Key is set,
+// because Run then cannot give the second request a different key. If any step of a request has a steps.Input,
+// Run does not check whether the other steps of that request lack one. A write through the pool counts as a
+// defect even in a function of inbox.AfterCommit, so list its table in Case.Ignore.
 package idempotencytest
 
 import (
