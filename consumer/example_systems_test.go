@@ -87,7 +87,7 @@ func ExampleHandlerFunc_tombstone() {
 		if m.Body == nil { // tombstones often have no headers
 			return consumer.PositionID(m)
 		}
-		return consumer.HeaderID("id")(m)
+		return consumer.HeaderID("message-id")(m)
 	}
 	handler := consumer.HandlerFunc[*Tx](func(ctx context.Context, tx *Tx, m *consumer.Message) error {
 		if m.Body == nil {

@@ -122,6 +122,7 @@ func TestPositionID(t *testing.T) {
 	} {
 		_, err := consumer.PositionID(&message{Position: delivery})
 		require.ErrorIs(t, err, consumer.ErrNoID, delivery)
+		require.ErrorContains(t, err, "set Message.Position", delivery)
 	}
 }
 

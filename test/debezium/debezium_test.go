@@ -107,12 +107,13 @@ func addSynchronousStandby(ctx context.Context, t *testing.T, pool *pgxpool.Pool
 	}, time.Minute, 20*time.Millisecond)
 }
 
-// block returns the first code block of docs/outbox.md in the given language.
+// block returns the first code block in the given language from the section of docs/kafka.md on Debezium.
 func block(t *testing.T, language string) string {
-	page, err := os.ReadFile("../../docs/outbox.md")
+	page, err := os.ReadFile("../../docs/kafka.md")
 	require.NoError(t, err)
-	require.Contains(t, string(page), version)
-	_, rest, _ := strings.Cut(string(page), "```"+language)
+	_, section, _ := strings.Cut(string(page), "## Publishing with Debezium")
+	require.Contains(t, section, version)
+	_, rest, _ := strings.Cut(section, "```"+language)
 	code, _, found := strings.Cut(rest, "```")
 	require.True(t, found)
 	return code

@@ -1,3 +1,3 @@
 // Package debezium lets a real Debezium engine read the outbox with the settings of
-// docs/outbox.md. It needs Java and Maven, and fetches about 40 MB once.
+// docs/kafka.md. It needs Java and Maven, and fetches about 40 MB once.
 package debezium

@@ -42,8 +42,8 @@ func TestBrokerGuideCommands(t *testing.T) {
 		worker        string // the command to stop with Ctrl-C
 		see           []string
 	}{
-		{"docs/kafka.md", "Try it", "go run ./examples/kafka-worker\n", []string{"partitions assigned", "consumer stopped", "     250\n(1 row)"}},
-		{"docs/rabbitmq.md", "Try it", "go run ./examples/rabbitmq-worker\n", []string{"consumer started", "consumer stopped", "     250\n(1 row)"}},
+		{"examples/kafka-worker/README.md", "Try it", "go run ./examples/kafka-worker\n", []string{"partitions assigned", "consumer stopped", "     250\n(1 row)"}},
+		{"examples/rabbitmq-worker/README.md", "Try it", "go run ./examples/rabbitmq-worker\n", []string{"consumer started", "consumer stopped", "     250\n(1 row)"}},
 	} {
 		t.Run(try.page, func(t *testing.T) { // one after the other: they share the copy
 			start, rest := commands(t, try.page, try.heading)

@@ -34,7 +34,7 @@ func TestDocsShowTheTestedLoops(t *testing.T) {
 	diffs := regexp.MustCompile("```diff\n([^`]*)").FindAllStringSubmatch(string(page)+string(recipes), -1)
 	require.Len(t, diffs, 6)
 	for _, diff := range diffs {
-		require.LessOrEqual(t, strings.Count(diff[0], "\n+"), 10)
+		require.LessOrEqual(t, strings.Count(diff[0], "\n+"), 11)
 		for _, otherSide := range []byte("+-") {
 			var body string
 			for line := range strings.Lines(diff[1]) {

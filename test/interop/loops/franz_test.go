@@ -2,6 +2,7 @@ package loops
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -34,6 +35,7 @@ func franzAfter(ctx context.Context, client *kgo.Client, src *push.Source) error
 		var ms []*consumer.Message
 		for r := range fetches.RecordsAll() {
 			m := &consumer.Message{Topic: r.Topic, Key: r.Key, Body: r.Value, Time: r.Timestamp}
+			m.Position = fmt.Sprintf("%s/%d@%d", r.Topic, r.Partition, r.Offset) // for consumer.PositionID
 			for _, h := range r.Headers {
 				m.Headers = append(m.Headers, consumer.Header(h))
 			}

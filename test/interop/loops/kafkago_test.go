@@ -2,6 +2,7 @@ package loops
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/segmentio/kafka-go"
 
@@ -29,6 +30,7 @@ func kafkaGoAfter(ctx context.Context, reader *kafka.Reader, src *push.Source) e
 			return err
 		}
 		m := &consumer.Message{Topic: r.Topic, Key: r.Key, Body: r.Value, Time: r.Time}
+		m.Position = fmt.Sprintf("%s/%d@%d", r.Topic, r.Partition, r.Offset) // for consumer.PositionID
 		for _, h := range r.Headers {
 			m.Headers = append(m.Headers, consumer.Header(h))
 		}

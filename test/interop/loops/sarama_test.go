@@ -27,6 +27,7 @@ func saramaAfter(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroup
 	defer stream.Close()
 	for r := range claim.Messages() {
 		m := &consumer.Message{Topic: r.Topic, Key: r.Key, Body: r.Value, Time: r.Timestamp}
+		m.Position = fmt.Sprintf("%s/%d@%d", r.Topic, r.Partition, r.Offset) // for consumer.PositionID
 		for _, h := range r.Headers {
 			m.Headers = append(m.Headers, consumer.Header{Key: string(h.Key), Value: h.Value})
 		}

@@ -100,11 +100,12 @@ func withGORM(t *testing.T, pool *sql.DB) handler {
 	}
 }
 
+// withSqlx needs the call of sqlx.BindDriver in TestMain.
 func withSqlx(_ *testing.T, pool *sql.DB) handler {
 	db := sqlx.NewDb(pool, "pgx")
 	return func(ctx context.Context, tx *sql.Tx, p payment) error {
 		x := &sqlx.Tx{Tx: tx, Mapper: db.Mapper}
-		query, args, err := db.BindNamed("update accounts set balance = balance + :cents where id = :account returning *", p)
+		query, args, err := x.BindNamed("update accounts set balance = balance + :cents where id = :account returning *", p)
 		if err != nil {
 			return err
 		}

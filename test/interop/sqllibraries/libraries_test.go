@@ -26,6 +26,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testmain.Need("DATABASE_URL")
+	sqlx.BindDriver("", sqlx.DOLLAR)
 	// Nothing stops the goroutine of the cache that GORM makes for PrepareStmt.
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("gorm.io/gorm/internal/lru.NewLRU[...].func1"))
 }

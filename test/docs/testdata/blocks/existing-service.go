@@ -1,0 +1,29 @@
+// Package blocks has the Go blocks of docs/existing-service.md.
+package blocks
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/brokers/push"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/inbox"
+)
+
+type payment struct{ Account, Cents int64 }
+
+func _(ctx context.Context, app *ackafter.App, loop func(context.Context, *push.Source) error, book func(context.Context, pgx.Tx, payment) error) error {
+	source := push.New(push.Config{Loop: loop})
+	app.Consume(ackafter.Consumer{Name: "billing", Source: source, Handler: consumer.JSON(book), Workers: 8})
+	return app.Run(ctx)
+}
+
+func book(ctx context.Context, tx *sql.Tx, p payment) error {
+	_, err := tx.ExecContext(ctx, `insert into ledger (account, cents) values ($1, $2)`, p.Account, p.Cents)
+	return err
+}
+
+var _ = ackafter.Consumer{Handler: inbox.SQL(consumer.JSON(book).Handle)}
