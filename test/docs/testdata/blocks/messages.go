@@ -53,20 +53,3 @@ func _(refund func(context.Context, pgx.Tx, payment) error) consumer.Handler[pgx
 	}
 	return handler
 }
-
-func _(c *consumer.Config[pgx.Tx], orders consumer.Handler[pgx.Tx], deleteOrder func(context.Context, pgx.Tx, string) error) {
-	messageID := func(m *consumer.Message) (string, error) {
-		if m.Body == nil { // tombstones often have no headers
-			return consumer.PositionID(m)
-		}
-		return consumer.HeaderID("id")(m)
-	}
-	handler := consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
-		if m.Body == nil {
-			return deleteOrder(ctx, tx, string(m.Key)) // or nil, to skip it
-		}
-		return orders.Handle(ctx, tx, m)
-	})
-	c.MessageID = messageID
-	c.Handler = handler
-}
