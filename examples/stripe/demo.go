@@ -61,7 +61,7 @@ func demo(ctx context.Context, out io.Writer) (err error) {
 	played := make(chan error, 1)
 	go func() {
 		defer cancel()
-		played <- client{shopURL: "http://" + listener.Addr().String()}.play(ctx, provider, out)
+		played <- play(ctx, "http://"+listener.Addr().String(), provider, out)
 	}()
 	err = app.Run(ctx)
 	cancel()
@@ -75,10 +75,7 @@ func dropSchema(ctx context.Context, pool *pgxpool.Pool, schema string) error {
 	return err
 }
 
-// client is a customer of the shop.
-type client struct{ shopURL, customer string }
-
-func (c client) play(ctx context.Context, provider *mock, out io.Writer) error {
+func play(ctx context.Context, shopURL string, provider *mock, out io.Writer) error {
 	fmt.Fprintln(out, "STRIPE_KEY is not set, so Stripe is a local mock. The customers send every request twice.")
 	for _, scene := range []struct {
 		title, customer, action, outcome string
@@ -88,7 +85,7 @@ func (c client) play(ctx context.Context, provider *mock, out io.Writer) error {
 		{"Another card", "cus_2", "pay?card=succeeded", "shipped"},
 		{"A refund", "cus_2", "refund", "refunded"},
 	} {
-		c.customer = scene.customer
+		c := client{shopURL: shopURL, customer: scene.customer}
 		order, err := c.postTwice(ctx, "/orders", "the only order") // the same key always returns the same order
 		if err != nil {
 			return err
@@ -104,6 +101,9 @@ func (c client) play(ctx context.Context, provider *mock, out io.Writer) error {
 	}
 	return nil
 }
+
+// client is a customer of the shop.
+type client struct{ shopURL, customer string }
 
 // postTwice acts like a client that has missed the first response. It returns the order's ID.
 func (c client) postTwice(ctx context.Context, path, key string) (order string, err error) {
