@@ -23,12 +23,6 @@ func TestReplicasTogetherStayBelowAProvidersRateLimit(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	const commands = 40
-	f.inTx(func(ctx context.Context, tx pgx.Tx) error {
-		for n := range commands {
-			require.NoError(t, outbox.Write(ctx, tx, outbox.Event{Destination: "mail", Topic: "mail", Key: fmt.Sprint(n), Body: []byte(`{}`)}))
-		}
-		return nil
-	})
 	var calls atomic.Int32
 	var began atomic.Pointer[time.Time]
 	sendMail := func(ctx context.Context, tx pgx.Tx, _ struct{}) error {
@@ -39,14 +33,23 @@ func TestReplicasTogetherStayBelowAProvidersRateLimit(t *testing.T) {
 	}
 
 	f.start(2, func(app *ackafter.App) {
-		now := time.Now()
-		began.CompareAndSwap(nil, &now)
 		app.Consume(ackafter.Consumer{
 			Name: "mail", Source: app.Local("mail"), Handler: consumer.JSON(sendMail), Workers: 8,
 			Configure: func(c *consumer.Config[pgx.Tx]) {
 				c.RateLimit = rate.NewLimiter(10, 1) // 20 calls a second, divided by 2 replicas; from golang.org/x/time/rate
 			},
 		})
+	})
+	poll.Until(t, "both replicas to run", func() bool {
+		return f.db.Int(t, `select count(*) from ackafter.workers where subscriber_id = 'mail'`) == 2
+	})
+	now := time.Now()
+	began.Store(&now)
+	f.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		for n := range commands {
+			require.NoError(t, outbox.Write(ctx, tx, outbox.Event{Destination: "mail", Topic: "mail", Key: fmt.Sprint(n), Body: []byte(`{}`)}))
+		}
+		return nil
 	})
 	f.drain()
 
