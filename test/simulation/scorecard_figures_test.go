@@ -30,12 +30,15 @@ type figures struct {
 
 	// roundTrips is the number of the consumer's round trips to PostgreSQL per message.
 	roundTrips float64
+
+	alert alert
 }
 
 // A scorecard holds figures by the name of their incident.
 type scorecard map[string]figures
 
-const scorecardHeader = "incident          on time  failed calls  caught up after  need an operator  round trips per message\n"
+const scorecardHeader = "incident          on time  failed calls  caught up after  need an operator  round trips per message" +
+	"  highest level   after  changes  at the end\n"
 
 // String returns a table in the order of incidents.
 func (s scorecard) String() string {
@@ -43,7 +46,8 @@ func (s scorecard) String() string {
 	table.WriteString(scorecardHeader)
 	for _, i := range incidents() {
 		if f, ok := s[i.name]; ok {
-			fmt.Fprintf(&table, "%-16s %7d%% %13d %16v %17d %24.1f\n", i.name, f.onTime, f.failedCalls, f.catchUp, f.needOperator, f.roundTrips)
+			fmt.Fprintf(&table, "%-16s %7d%% %13d %16v %17d %24.1f", i.name, f.onTime, f.failedCalls, f.catchUp, f.needOperator, f.roundTrips)
+			fmt.Fprintf(&table, " %14s %7v %8d %11s\n", f.alert.highest, f.alert.after, f.alert.changes, f.alert.last)
 		}
 	}
 	return table.String()
@@ -53,11 +57,15 @@ func (s scorecard) String() string {
 func parseScorecard(table string) (scorecard, error) {
 	s := scorecard{}
 	for row := range strings.Lines(strings.TrimPrefix(table, scorecardHeader)) {
-		var name, catchUp string
+		var name, catchUp, after string
 		var f figures
-		_, err := fmt.Sscanf(row, "%s %d%% %d %s %d %f", &name, &f.onTime, &f.failedCalls, &catchUp, &f.needOperator, &f.roundTrips)
+		_, err := fmt.Sscanf(row, "%s %d%% %d %s %d %f %s %s %d %s", &name, &f.onTime, &f.failedCalls, &catchUp, &f.needOperator, &f.roundTrips,
+			&f.alert.highest, &after, &f.alert.changes, &f.alert.last)
 		if err == nil {
 			f.catchUp, err = time.ParseDuration(catchUp)
+		}
+		if err == nil {
+			f.alert.after, err = time.ParseDuration(after)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("row %q: %w", row, err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
@@ -29,6 +30,11 @@ func TestScorecard(t *testing.T) {
 	}
 
 	measured := scoreIncidents(t, url, selected)
+	for _, i := range selected {
+		if f, ok := measured[i.name]; ok {
+			assert.Empty(t, f.alert.violations(i), i.name)
+		}
+	}
 	if *scorecardAccept {
 		require.False(t, t.Failed(), "the figures of a failed run are not accepted")
 		maps.Copy(accepted, measured)
@@ -70,7 +76,7 @@ func (f figures) regressions(accepted figures) (found []string) {
 	if limit := accepted.roundTrips*1.3 + 0.5; f.roundTrips > limit {
 		found = append(found, fmt.Sprintf("a message takes %.1f round trips, and the limit is %.1f", f.roundTrips, limit))
 	}
-	return found
+	return append(found, f.alert.regressions(accepted.alert)...)
 }
 
 func TestScorecardHasAcceptedFiguresForEachIncident(t *testing.T) {
@@ -84,12 +90,12 @@ func TestScorecardHasAcceptedFiguresForEachIncident(t *testing.T) {
 
 func TestScorecardReportsOnlyClearRegressions(t *testing.T) {
 	t.Parallel()
-	card, err := parseScorecard(`accepted 100% 1000 4m 1 10.0
-		jitter 93% 1100 4m50s 1 11.0
-		better 100% 100 6s 0 3.0
-		worse 53% 2000 10m 2 20.0`)
+	card, err := parseScorecard(`accepted 100% 1000 4m 1 10.0 critical 25s 2 critical
+		jitter 93% 1100 4m50s 1 11.0 critical 40s 4 critical
+		better 100% 100 6s 0 3.0 critical 5s 1 critical
+		worse 53% 2000 10m 2 20.0 critical 10m 16 ok`)
 	require.NoError(t, err)
 	require.Empty(t, card["jitter"].regressions(card["accepted"]))
 	require.Empty(t, card["better"].regressions(card["accepted"]))
-	require.Len(t, card["worse"].regressions(card["accepted"]), 5, "one for each figure")
+	require.Len(t, card["worse"].regressions(card["accepted"]), 7, "one for each figure, the late page, and its changes")
 }
