@@ -20,6 +20,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/workers"
 )
 
 // Guarantee: C13, C14.
@@ -30,6 +31,7 @@ func TestIncidents(t *testing.T) {
 		"AsynchronousSwitchover":      asynchronousSwitchover,
 		"AsynchronousSwitchoverFranz": withFranz(asynchronousSwitchover),
 		"SynchronousSwitchover":       synchronousSwitchover,
+		"SwitchoverWhilePaused":       switchoverWhilePaused,
 		"LossyFailover":               lossyFailover,
 		"LossyFailoverFranz":          withFranz(lossyFailover),
 		"KilledWorker":                killedWorker,
@@ -120,6 +122,36 @@ func synchronousSwitchover(s *shop) {
 	})
 	s.routine(func() { s.must(s.primary.Stop) }, func() { s.must(s.standby.Promote) })
 	s.requireNoRestore()
+}
+
+// switchoverWhilePaused has a backlog that does not shrink. No worker has reached it, so timers do not wait for it.
+func switchoverWhilePaused(s *shop) {
+	s.useTwoServers()
+	s.startOrders()
+	s.send("place", 0, 2)
+	s.awaitCommits()
+	control, err := workers.New(s.db.Pool, workers.Config{Schema: s.db.Schema})
+	require.NoError(s.t, err)
+	orders := workers.Target{Subscriber: "orders"}
+	require.NoError(s.t, control.Pause(s.t.Context(), orders, "maintenance"))
+	_, err = control.Wait(s.t.Context(), orders)
+	require.NoError(s.t, err)
+	s.db.MustExec(s.t, "update %s.outbox_scheduled set not_before = now() + interval '1 day'")
+	s.send("pay", 2, 6)
+
+	s.must(s.primary.Stop)
+	s.must(s.standby.Promote)
+	poll.Equal(s.t, "replayed partitions", partitions, func() int {
+		return s.db.Int(s.t, "select count(*) from %s.checkpoints where rewind_state = 'started' and compared_at >= restored_at")
+	})
+	s.db.MustExec(s.t, "update %s.outbox_scheduled set not_before = now()")
+	s.startExpiries()
+	s.awaitCall("expire 0")
+	require.NotContains(s.t, s.callsByID(), "pay 2")
+
+	require.NoError(s.t, control.Resume(s.t.Context(), orders, ""))
+	s.audit()
+	require.Empty(s.t, s.setAside())
 }
 
 // The backup has the timers of this many orders, and of one more that is never confirmed.
