@@ -26,6 +26,9 @@ const Header = origin.Header
 
 // ID returns the UUID of the operation that the calling handler is part of. It is the same in every
 // attempt. It is empty outside a handler, and in a consumer.BatchHandler with several messages.
+//
+// For a request, it is derived from the tenant, the name of the operation and the idempotency key, so it is
+// also the same if the request is repeated after a restore, or after its key has expired.
 func ID(ctx context.Context) string { return origin.FromContext(ctx).Operation }
 
 // WithMessage returns the context for the events and steps of m in a consumer.BatchHandler.
