@@ -31,8 +31,8 @@ func TestEveryCommandAndFlagIsCompleted(t *testing.T) {
 			require.Contains(t, s.completions(cmd.group()+" "), cmd.subcommand())
 		}
 		flags := []string{"--help"}
-		for _, match := range regexp.MustCompile(`(?m)^  (-\S+)`).FindAllStringSubmatch(s.run(exitOK, cmd.name+" --help"), -1) {
-			flags = append(flags, "-"+match[1])
+		for _, match := range regexp.MustCompile(`(?m)^  (--\S+)`).FindAllStringSubmatch(s.run(exitOK, cmd.name+" --help"), -1) {
+			flags = append(flags, match[1])
 		}
 		require.Equal(t, flags, s.completions(cmd.name+" -"), cmd.name)
 	}
