@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
@@ -15,9 +18,16 @@ import (
 type directory struct{ status *service.Status }
 
 func (c *invocation) readDirectory(ctx context.Context) (directory, error) {
+	return c.readDirectoryWith(ctx, service.ReadNames)
+}
+
+// statusReader reads a part of the status.
+type statusReader = func(ctx context.Context, pool *pgxpool.Pool, schema string) (*service.Status, error)
+
+func (c *invocation) readDirectoryWith(ctx context.Context, read statusReader) (directory, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s, err := service.ReadNames(ctx, c.pool, c.schema)
+	s, err := read(ctx, c.pool, c.schema)
 	return directory{s}, err
 }
 
@@ -115,35 +125,36 @@ func (d directory) unknown(name string) string {
 // absence of failures.
 func (c *invocation) resolveSubscriber(ctx context.Context, name string) string {
 	warning := operator.SubscriberWarning(ctx, c.pool, c.schema, name)
-	isLabel := labeledDestination(name) != "" || strings.HasPrefix(name, "webhooks/")
+	destination := labeledDestination(name)
+	isLabel := destination != "" || strings.HasPrefix(name, "webhooks/")
 	if (warning == "" && !isLabel) || c.hasMessages(ctx, name) {
 		return name
 	}
-	d, err := c.readDirectory(ctx)
+	hasEvents := destination != "" && c.hasMessages(ctx, destination) // status omits one that has only discarded events
+	read := service.ReadNames
+	if hasEvents && warning != "" { // only a worker or a pause can still have this very name
+		read = service.ReadWorkers
+	}
+	d, err := c.readDirectoryWith(ctx, read)
 	if err != nil { // the command may need fewer tables than the status
 		c.warn(warning)
 		return name
 	}
 	subscriber := d.lookUp(name)
-	if subscriber == name {
+	consumer := d.localConsumer(destination)
+	switch {
+	case subscriber == name:
 		return name
-	}
-	if destination := labeledDestination(name); destination != "" {
-		// Status omits a destination that has only discarded events.
-		if c.hasMessages(ctx, destination) {
-			if consumer := d.localConsumer(destination); consumer != "" {
-				c.notef("Messages that the consumer of %s has set aside need --subscriber %s.", name, consumer)
-			}
-			return destination
+	case hasEvents:
+		if consumer != "" {
+			c.notef("Messages that the consumer of %s has set aside need --subscriber %s.", name, consumer)
 		}
-		if consumer := d.localConsumer(destination); consumer != "" {
-			subscriber = consumer
-		}
-	}
-	if subscriber == "" {
+		return destination
+	case consumer == "" && subscriber == "":
 		c.warn(d.unknown(name))
 		return name
 	}
+	subscriber = cmp.Or(consumer, subscriber)
 	c.noteTranslation(name, subscriber)
 	return subscriber
 }
