@@ -29,11 +29,13 @@ func TestBadDeployInChromium(t *testing.T) {
 	}
 }
 
-// earlierActivity fills the charts with the healthy hour before the deployment.
+// earlierActivity fills the charts with the healthy hour before the deployment. The rows must not stay: they are
+// newer than they claim, so any open transaction on the server would seem to have held vacuum back for an hour, and
+// workers would report less often.
 const earlierActivity = `insert into %s.worker_activity (minute, subscriber_id, handled, failed, partition_lag_seconds, queue_lag, delay_seconds)
 select date_trunc('minute', now()) - i * interval '1 min', 'shipping', 620 + 110 * sin(i / 7.0) + 40 * sin(i * 1.9), 0, 0,
 	greatest(6 + 4 * sin(i * 1.3), 160 - 30 * abs(i - 35)), greatest(1.2 + sin(i * 1.3) / 5, 16 - 3 * abs(i - 35))
-from generate_series(1, 60) i`
+from generate_series(1, 60) i on conflict do nothing`
 
 func resolveBadDeploy(t *testing.T, b *tab, v viewport) {
 	service := fleet.New(t, b.DB)
@@ -51,17 +53,18 @@ func resolveBadDeploy(t *testing.T, b *tab, v viewport) {
 		b.screenshot(name+"-"+v.name, v.scheme)
 	}
 
-	b.MustExec(t, earlierActivity)
 	broken := deploy(fleet.Fails)
 	service.AwaitState("running", service.Start(fleet.Spec{Subscriber: "shipping", Queue: orders.Queue, Dispatch: true}))
 	service.AwaitState("running", broken...)
 	orders.Flow(10)
 	payments.Send(90)
 	service.Await(90, "select coalesce(sum(failed), 0) from %s.worker_activity")
+	b.MustExec(t, earlierActivity)
 	b.open(b.home + "/overview?refresh=off")
 	b.requireText("#findings", "messages failed (100%)")
 	b.requireText("#findings", "90 messages have failed")
 	look("overview")
+	b.MustExec(t, "delete from %s.worker_activity where minute < now() - interval '5 min'")
 
 	b.follow("Pause…")
 	b.MustElement("[name=reason]").MustInput("the new version rejects every payment")

@@ -19,6 +19,7 @@ func TestInChromium(t *testing.T) {
 	t.Run("a message is found, repaired and retried", func(t *testing.T) { repair(t, newTab(t, page)) })
 	t.Run("a retry waits for a worker", func(t *testing.T) { retryWithoutWorker(t, newTab(t, page)) })
 	t.Run("selected messages are retried", func(t *testing.T) { retrySelected(t, newTab(t, page)) })
+	t.Run("a range and all rows are selected", func(t *testing.T) { selectRows(t, newTab(t, page)) })
 	t.Run("the charts of a quiet service are readable", func(t *testing.T) { quietService(t, newTab(t, page)) })
 	t.Run("a group is retried after its count", func(t *testing.T) { retryGroup(t, newTab(t, page)) })
 	t.Run("an order is traced and retried", func(t *testing.T) { traceOrder(t, newTab(t, page)) })
