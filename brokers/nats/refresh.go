@@ -31,7 +31,7 @@ func (s *subscription) refresh(ctx context.Context) error {
 	// After a reconnect, only the connected server is known to have kept running.
 	isHostedElsewhere := info.Cluster != nil && info.Cluster.Leader != s.conn.nc.ConnectedServerName()
 	if server != s.infoServer || (generation != s.infoGeneration && isHostedElsewhere) {
-		s.stream.doubt()
+		s.stream.recordPossibleRestart()
 	}
 	s.infoServer = server
 	s.followPolicy(s.info.Config, info.Config)
