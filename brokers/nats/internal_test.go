@@ -7,8 +7,6 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
-
-	"github.com/ackafter/ackafter/consumer"
 )
 
 func FuzzMatches(f *testing.F) {
@@ -30,7 +28,7 @@ func TestTakeoverTimeout(t *testing.T) {
 	t.Parallel()
 	const s = time.Second
 	for _, c := range []struct {
-		keepOrder          bool
+		isOrdered          bool
 		lease, drain, want time.Duration
 	}{
 		{true, 480 * s, 12 * s, 497 * s},
@@ -39,7 +37,7 @@ func TestTakeoverTimeout(t *testing.T) {
 		{false, 30 * s, 12 * s, 35 * s},
 		{false, 10 * s, 12 * s, 27 * s},
 	} {
-		assert.Equal(t, c.want, takeoverTimeout(c.lease, &consumer.Plan{KeepOrder: c.keepOrder, DrainTimeout: c.drain}), "%+v", c)
+		assert.Equal(t, c.want, takeoverTimeout(c.lease, c.drain, c.isOrdered), "%+v", c)
 	}
 }
 

@@ -7,6 +7,8 @@ var brokersMutants = []mutant{
 		"d.aged = true", "", "module brokers/nats", "PauseUsesNoDeliveries"},
 	{"nats: new messages overtake those of a dead worker", "brokers/nats/takeover.go",
 		"if missing <= 0 ||", "if true ||", "module brokers/nats", "DeadWorkersMessages"},
+	{"nats: a pinned consumer gives up its order", "brokers/nats/takeover.go",
+		"plan.KeepOrder || s.isPinning()", "plan.KeepOrder", "module brokers/nats", "PinnedWorkerWaits"},
 	{"nats: an acknowledgement reaches a replaced consumer", "brokers/nats/refresh.go",
 		"case !info.Created.Equal(s.info.Created):", "case false:", "module brokers/nats", "ReplacedConsumer"},
 	{"nats: the duplicate window drops an edited event", "brokers/nats/publisher.go",
