@@ -23,6 +23,8 @@ var operationsMutants = []mutant{
 		"recent && latest.server == server", "recent", "./internal/postgres/checkpointtable", "OnAnotherServer"},
 	{"rewind: new commands count as restored while the Kafka consumer is stopped", "internal/postgres/checkpointtable/gate.go",
 		"RestoredAt(rows, v.metAt)", "RestoredAt(rows, v.readAt)", "./internal/postgres/checkpointtable", "WithoutAComparison"},
+	{"rewind: a failover is dated by a read of the standby", "internal/postgres/checkpointtable/server.go",
+		"if standby {", "if false {", "./internal/postgres/checkpointtable", "PollingAStandby"},
 	{"rewind: timers run ahead of a message that ran during a switchover", "internal/checkpoint/hold.go",
 		"known && r.Offset >= unreached.First", "known", "./internal/checkpoint", "UnreachedBacklog"},
 	{"rewind: timers run ahead of the backlog of a crashed worker", "internal/checkpoint/hold.go",

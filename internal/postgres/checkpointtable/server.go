@@ -33,11 +33,17 @@ func RememberServer(conn *pgconn.PgConn, server string, backend uint32) {
 	}
 }
 
+// readServer identifies a writable server. It rejects a standby, because that keeps its identity when it is
+// promoted, and a Gate would then date the failover before work that has run on the primary.
 func readServer(ctx context.Context, conn *pgx.Conn, schema string) (server string, err error) {
 	var backend uint32
-	err = conn.QueryRow(ctx, IdentifySQL, pgx.QueryExecModeExec, Name(schema)).Scan(&server, &backend)
+	var standby bool
+	err = conn.QueryRow(ctx, IdentifySQL+`, pg_catalog.pg_is_in_recovery()`, pgx.QueryExecModeExec, Name(schema)).Scan(&server, &backend, &standby)
 	if err != nil {
 		return "", err
+	}
+	if standby {
+		return "", errStandby
 	}
 	RememberServer(conn.PgConn(), server, backend)
 	return server, nil
