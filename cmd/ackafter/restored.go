@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -138,6 +139,9 @@ func keepListed(c *invocation, ids []operator.StepID, file string) ([]operator.S
 }
 
 func parseStepList(text []byte) (map[operator.StepID]bool, error) {
+	if bytes.HasPrefix(text, []byte("\xff\xfe")) {
+		return nil, errors.New("it is in UTF-16, as Windows PowerShell saves it: convert this file to UTF-8")
+	}
 	var list struct{ Rows []operator.StepID }
 	if err := json.Unmarshal(text, &list); err != nil {
 		return nil, err
