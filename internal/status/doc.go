@@ -39,9 +39,10 @@
 // counts as failed from its first failed attempt. The ratio is critical at one half, with at least 10 failures.
 //
 // A standstill consists of the messages since the last success that have failed, wait for a dependency, or are
-// blocked behind such a message. Postponed messages do not count. It is critical in three cases:
+// blocked behind such a message. Postponed messages do not count, even if they then meet an outage. It is critical in
+// three cases:
 //
-//   - 3 messages were stored over 5 minutes or more.
+//   - 10 messages, or 3 that are not blocked, were stored over 5 minutes or more.
 //   - 10 messages with 3 keys were stored, the first of them 20 s ago.
 //   - Most of them wait for a dependency, and nothing had succeeded for 20 s when the latest was stored.
 //

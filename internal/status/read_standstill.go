@@ -11,8 +11,9 @@ import (
 const standstillBudget = 250
 
 // standstillSQL reads the first and the last $5 rows of each subscriber, reason and period. A blocked row
-// counts like the first row of its key, and not at all if that is postponed or about to run. The sample is
-// per reason, so that many postponed or blocked messages cannot hide a few failed ones.
+// counts like the first row of its key, and not at all if that is postponed or about to run. A postponed row
+// does not count even if it has met an outage, because that may have begun a second ago. The sample is per reason, so
+// that many postponed or blocked messages cannot hide a few failed ones.
 //
 // The reason is a range, because only failed_messages_reason then has the order. The other end of the period is
 // checked after the limit, because an index scan would not stop there.
@@ -20,7 +21,8 @@ const (
 	storedSQL = `select message_id, message_key, reason, error, next_attempt_at, failed_at from {schema}.failed_messages
 		where subscriber_id = name`
 
-	standstillSQL = `select name, failed_at, coalesce(sha256(nullif(message_key, ''))::text, message_id), awaits_dependency
+	standstillSQL = `select name, failed_at, coalesce(sha256(nullif(message_key, ''))::text, message_id), awaits_dependency,
+	m.` + failedrow.Behind + `
 from unnest($1::text[], $2::text[], $3::timestamptz[], $4::timestamptz[]) given (name, stored_as, since, until),
 lateral (select distinct on (message_id) * from (
 	(` + storedSQL + ` and (reason, failed_at) >= (stored_as, since) and reason <= stored_as order by reason, failed_at limit $5::int8)
@@ -32,7 +34,7 @@ lateral (select ` + failedrow.AwaitsDependency + ` as awaits_dependency from (
 	union all
 	(select reason, error, next_attempt_at from {schema}.failed_messages where m.` + failedrow.Behind + `
 		and subscriber_id = name and message_key is not null and sha256(message_key) = sha256(m.message_key) order by sequence limit 1)) first
-	where ` + failedrow.NotBehind + ` and not ` + failedrow.Postponed + `) cause`
+	where ` + failedrow.NotBehind + ` and not ` + failedrow.BeganPostponed + `) cause`
 )
 
 func (r *reader) standstills(ctx context.Context) {
@@ -55,9 +57,13 @@ func (r *reader) standstills(ctx context.Context) {
 	}
 	var name, key string
 	var stored time.Time
-	var awaitsDependency bool
+	var awaitsDependency, blocked bool
 	args := []any{names, reasons, froms, untils, min(5*minFailures, share(standstillBudget, len(names), minFailures))}
-	r.each(ctx, standstillSQL, args, []any{&name, &stored, &key, &awaitsDependency}, func() {
-		r.subscriber(name).standstill.add(stored, key, awaitsDependency)
+	r.each(ctx, standstillSQL, args, []any{&name, &stored, &key, &awaitsDependency, &blocked}, func() {
+		s := &r.subscriber(name).standstill
+		s.add(stored, key, awaitsDependency)
+		if blocked {
+			s.blocked++
+		}
 	})
 }
