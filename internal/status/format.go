@@ -116,6 +116,12 @@ func (s *Subscriber) Figures() Figures {
 	if s.Paused() && s.DelaySeconds == 0 { // workers do not report the age of paused messages
 		f.Delay = "-"
 	}
+	if s.standsStill { // neither figure counts stored messages that wait, so both would suggest that most succeed
+		f.Failing = "-"
+		if s.DelaySeconds < 1 {
+			f.Delay = "-"
+		}
+	}
 	if s.Lag != nil {
 		f.Lag = Number(*s.Lag)
 	}
