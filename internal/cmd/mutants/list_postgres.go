@@ -37,6 +37,8 @@ var postgresMutants = []mutant{
 		"return next == &b.main && !isFull(b.main.pool)", "return false", "./internal/postgres/pgtx", "ReturnsToThePool"},
 	{"pgtx: a request fails at the server's limit", "internal/postgres/pgtx/budget.go",
 		"b.waitsAtLimit(slot, err) || ", "", "./internal/postgres/pgtx", "TakeTurnsAtTheLimit"},
+	{"pgtx: requests take all connections at the server's limit", "internal/postgres/pgtx/budget_limit.go",
+		"b.main.usedBy[Route] >= max(open-1, 1)", "false", "./internal/postgres/pgtx", "LeaveAConnectionAtTheLimit"},
 	{"pgtx: a request connects in a loop at the server's limit", "internal/postgres/pgtx/budget_limit.go",
 		"time.Since(b.limit.reached) >= rejectionDelay", "true", "./internal/postgres/pgtx", "TimeoutAtTheLimit"},
 	{"pgtx: a part of the password becomes the host", "internal/postgres/pgtx/url.go",

@@ -10,7 +10,8 @@ import (
 
 // A server at its connection limit, as during a rolling update, leaves the main pool with fewer connections
 // than slots. Consumers and publishers get that error, and try again by themselves. A request cannot, so it
-// returns to the queue, where requests take turns on the connections that the pool has.
+// returns to the queue, where requests take turns on the connections that the pool has. They leave one of those
+// to its other users, which do not wait, and so would never find one free.
 
 // limitState records that the server has rejected a connection of the main pool because of its limit. It is
 // guarded by the lock of its Budget.
@@ -30,14 +31,18 @@ func (b *Budget) waitsAtLimit(slot Slot, err error) bool {
 	return true
 }
 
-// lacksConnection reports whether one more slot of the main pool would need a new connection, which the
-// server has just rejected. The caller holds the lock.
+// lacksConnection reports whether one more request on the main pool would need a new connection, which the
+// server has just rejected, or the one that requests leave to others. The caller holds the lock.
 func (b *Budget) lacksConnection() bool {
 	if time.Since(b.limit.reached) >= rejectionDelay {
 		return false
 	}
 	stat := b.main.pool.Stat()
-	return stat.IdleConns() == 0 || b.main.used >= int(stat.IdleConns()+stat.AcquiredConns())
+	open := int(stat.IdleConns() + stat.AcquiredConns())
+	if b.main.usedBy[Route] >= max(open-1, 1) {
+		return true
+	}
+	return stat.IdleConns() == 0 || b.main.used >= open
 }
 
 // blameLimit returns the server's error instead of err, if its limit has kept a request waiting until ctx was done.

@@ -65,6 +65,48 @@ func TestRequestsTakeTurnsAtTheLimitOfTheServer(t *testing.T) {
 	all.Wait()
 }
 
+// A request that waits would take each connection as soon as it is free, and so before any other user of the pool.
+func TestWaitingRequestsLeaveAConnectionAtTheLimitOfTheServer(t *testing.T) {
+	t.Parallel()
+	_, pool := limitedPool(t, 2)
+	budget := pgtx.BudgetOf(pool)
+	take(t, budget, pay)
+	// Requests try the whole pool again after a second, so a slow machine may need several rounds.
+	for round := 1; !leavesConnection(t, budget); round++ {
+		require.Less(t, round, 10, "requests have taken all connections")
+	}
+}
+
+// leavesConnection reports whether a consumer gets the connection that a request releases while another waits.
+func leavesConnection(t *testing.T, budget *pgtx.Budget) bool {
+	conn, slot, err := budget.Acquire(within(t, 20*time.Second), pay)
+	require.NoError(t, err)
+	var request sync.WaitGroup
+	defer request.Wait()
+	ctx, end := context.WithCancel(t.Context())
+	defer end()
+	request.Go(func() {
+		if conn, slot, err := budget.Acquire(ctx, pay); err == nil {
+			<-ctx.Done()
+			conn.Release()
+			slot.Release()
+		}
+	})
+	assert.Eventually(t, func() bool { return budget.Waiting() == 1 }, 20*time.Second, time.Millisecond)
+	conn.Release()
+	slot.Release()
+	if budget.Waiting() == 0 {
+		return false
+	}
+	conn, slot, err = budget.Acquire(ctx, billing)
+	if err != nil {
+		return false
+	}
+	conn.Release()
+	slot.Release()
+	return true
+}
+
 func TestTimeoutAtTheLimitOfTheServerNamesThatLimit(t *testing.T) {
 	t.Parallel()
 	_, pool := limitedPool(t, 1)
