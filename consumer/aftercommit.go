@@ -35,6 +35,16 @@ func (c *messageContext) anyOfBatch() *Message {
 	return new(Message)
 }
 
+// hungAfterCommit describes the oldest overdue function of inbox.AfterCommit, or returns "".
+func (m *monitor) hungAfterCommit() string {
+	for _, c := range m.handlers.Overdue(maxListed) {
+		if c.Name == afterCommitCall {
+			return describeCall(c)
+		}
+	}
+	return ""
+}
+
 // overdueAfterCommit logs a function of inbox.AfterCommit that ignores its deadline.
 func (l messageLog) overdueAfterCommit(ctx context.Context, m *Message, deadline time.Time) {
 	l.LogAttrs(ctx, slog.LevelError, afterCommitCall+" is still running long after its deadline: "+
