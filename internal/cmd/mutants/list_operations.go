@@ -25,6 +25,8 @@ var operationsMutants = []mutant{
 		"RestoredAt(rows, v.metAt)", "RestoredAt(rows, v.readAt)", "./internal/postgres/checkpointtable", "WithoutAComparison"},
 	{"rewind: a failover is dated by a read of the standby", "internal/postgres/checkpointtable/server.go",
 		"if standby {", "if false {", "./internal/postgres/checkpointtable", "PollingAStandby"},
+	{"rewind: timers run ahead of the backlog of a declared restore", "internal/checkpoint/rewind.go",
+		"if record.Declared {\n\t\treturn record.Rewind.becomeReplaying(", "if false {\n\t\treturn record.Rewind.becomeReplaying(", "./internal/checkpoint", "DeclaredRestoreHolds"},
 	{"rewind: timers run ahead of a message that ran during a switchover", "internal/checkpoint/hold.go",
 		"known && r.Offset >= unreached.First", "known", "./internal/checkpoint", "UnreachedBacklog"},
 	{"rewind: timers run ahead of the backlog of a crashed worker", "internal/checkpoint/hold.go",
