@@ -37,7 +37,8 @@ func TestWorkerFollowsChangedSettings(t *testing.T) {
 			t.Parallel()
 			b := newBroker(t, change[0])
 			source := b.source(nats.Config{})
-			next, _ := leasetest.Receive(t, source)
+			all, _ := leasetest.Receive(t, source)
+			next := skipDuplicates(t, all) // after a rejected request, the messages that the source holds come again
 			b.send(0, 5)
 			expect(t, next, 0, 5)
 			poll.Equal(t, "unacknowledged messages", 0, func() int { return b.info().NumAckPending })
