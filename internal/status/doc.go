@@ -44,10 +44,10 @@
 //
 //   - 10 messages, or 3 that are not blocked, were stored over 5 minutes or more.
 //   - 10 messages with 3 keys were stored, the first of them 20 s ago.
-//   - Most of them wait for a dependency, and nothing had succeeded for 20 s when the latest was stored.
+//   - Most of them wait for a dependency, and one that is not blocked was stored after 20 s without a success.
 //
-// A success, a pause or discarding the messages ends a standstill, but a restart does not. Neither rule is critical
-// if all recent failures of a destination are for one webhook receiver.
+// A success, a pause of the whole subscriber or discarding the messages ends a standstill, but a restart does not.
+// Neither rule is critical if all recent failures of a destination are for one webhook receiver.
 //
 // Fewer failures are a warning if one has lasted 15 minutes, 10 messages are retrying or blocked, or
 // messages with 2 keys have failed since the last success.

@@ -62,8 +62,11 @@ func (r *reader) standstills(ctx context.Context) {
 	r.each(ctx, standstillSQL, args, []any{&name, &stored, &key, &awaitsDependency, &blocked}, func() {
 		s := &r.subscriber(name).standstill
 		s.add(stored, key, awaitsDependency)
-		if blocked {
+		switch {
+		case blocked:
 			s.blocked++
+		case awaitsDependency:
+			s.lastWait = latest(s.lastWait, stored)
 		}
 	})
 }
