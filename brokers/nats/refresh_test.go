@@ -78,17 +78,21 @@ func TestHeadersOnlyStopsARunningWorker(t *testing.T) {
 			return nil
 		})
 	})
-	// A stream can also store a message like this, as from RePublish.
-	_, err := b.js.PublishMsg(t.Context(), &natsgo.Msg{Subject: subject, Header: natsgo.Header{"Nats-Msg-Size": {"7"}}})
-	require.NoError(t, err)
+	b.send(0, 1)
 	poll.Equal(t, "acknowledged messages", uint64(1), func() uint64 { return b.info().AckFloor.Stream })
 
 	b.setConsumer(jetstream.ConsumerConfig{HeadersOnly: true})
-	b.send(0, 3)
+	b.send(1, 4)
 	poll.Until(t, "a report of the setting", func() bool { return strings.Contains(fmt.Sprint(source.Health()), "HeadersOnly") })
-	require.Equal(t, 1, bodies.count("()"), "empty bodies")
+	require.Zero(t, bodies.count("()"), "empty bodies")
 	b.setConsumer(jetstream.ConsumerConfig{})
-	poll.Equal(t, "the whole messages", 1, func() int { return bodies.count("(0)(1)(2)") })
+	poll.Equal(t, "the whole messages", 1, func() int { return bodies.count("(1)(2)(3)") })
+
+	// A stream can also store a message like this, as from RePublish. It comes last, because it makes the
+	// worker read the settings, which could reveal HeadersOnly before any message does.
+	_, err := b.js.PublishMsg(t.Context(), &natsgo.Msg{Subject: subject, Header: natsgo.Header{"Nats-Msg-Size": {"7"}}})
+	require.NoError(t, err)
+	poll.Equal(t, "empty bodies", 1, func() int { return bodies.count("()") })
 }
 
 func TestWorkerLogsAPauseAndARiskySetting(t *testing.T) {
