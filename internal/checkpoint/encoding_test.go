@@ -26,7 +26,7 @@ func TestStoredFormOfEachTransition(t *testing.T) {
 		"a replay during a gap":      {gap.becomeReplaying(20, "read", replay.Offsets{}), GapWaiting, Columns{"started", OpenEnd, "read; the log ended before offset 20"}},
 		"a switchover": {
 			never.becomeReplayingUncommitted(20, "these", replay.Offsets{First: 12, End: 20}), ReplayingUncommitted,
-			Columns{"started", 20, "these may have run before the database was replaced; no worker had reached offsets 12 to 19"},
+			Columns{"started", 20, "these were not committed, and may have run before the database was replaced; no worker had reached offsets 12 to 19"},
 		},
 		"nothing to read":            {never.becomeNormal(20, ""), Normal, Columns{"", 20, ""}},
 		"nothing to read, once more": {replayed.becomeNormal(20, ""), Normal, Columns{"", 30, ""}},

@@ -27,6 +27,8 @@ var operationsMutants = []mutant{
 		"if standby {", "if false {", "./internal/postgres/checkpointtable", "PollingAStandby"},
 	{"rewind: timers run ahead of the backlog of a declared restore", "internal/checkpoint/rewind.go",
 		"if record.Declared {\n\t\treturn record.Rewind.becomeReplaying(", "if false {\n\t\treturn record.Rewind.becomeReplaying(", "./internal/checkpoint", "DeclaredRestoreHolds"},
+	{"rewind: timers run ahead of the backlog of a restore that 0.6.0 has recorded", "internal/checkpoint/encoding.go",
+		`" were not committed, and may have run`, `" may have run`, "./internal/checkpoint", "ReplayOfAnEarlierRelease"},
 	{"rewind: timers run ahead of a message that ran during a switchover", "internal/checkpoint/hold.go",
 		"known && r.Offset >= unreached.First", "known", "./internal/checkpoint", "UnreachedBacklog"},
 	{"rewind: timers run ahead of the backlog of a crashed worker", "internal/checkpoint/hold.go",
