@@ -32,6 +32,7 @@ func TestIncidents(t *testing.T) {
 		"AsynchronousSwitchoverFranz": withFranz(asynchronousSwitchover),
 		"SynchronousSwitchover":       synchronousSwitchover,
 		"SwitchoverWhilePaused":       switchoverWhilePaused,
+		"SwitchoverInANewGroup":       switchoverInANewGroup,
 		"LossyFailover":               lossyFailover,
 		"LossyFailoverFranz":          withFranz(lossyFailover),
 		"KilledWorker":                killedWorker,
@@ -152,6 +153,27 @@ func switchoverWhilePaused(s *shop) {
 	require.NoError(s.t, control.Resume(s.t.Context(), orders, ""))
 	s.audit()
 	require.Empty(s.t, s.setAside())
+}
+
+// switchoverInANewGroup begins with a backlog that an earlier worker may have run. Only that backlog needs an
+// operator, and not the messages that arrive after the worker has taken their partition.
+func switchoverInANewGroup(s *shop) {
+	s.useTwoServers()
+	// workers.Control rejects a consumer that has never run.
+	s.db.MustExec(s.t, "insert into %s.pauses (subscriber_id, topic, reason, actor) values ('orders', '', 'maintenance', 'on-call')")
+	s.send("pay", 0, 2)
+	s.startOrders()
+	poll.Equal(s.t, "stored checkpoints", partitions, func() int {
+		return s.db.Int(s.t, "select count(saved_at) from %s.checkpoints")
+	})
+	s.send("pay", 2, 6)
+
+	s.must(s.primary.Stop)
+	s.must(s.standby.Promote)
+	s.db.MustExec(s.t, "delete from %s.pauses")
+	s.startExpiries()
+	s.audit()
+	require.Equal(s.t, []string{"pay 0", "pay 1"}, s.setAside())
 }
 
 // The backup has the timers of this many orders, and of one more that is never confirmed.
