@@ -43,6 +43,9 @@ type knownStream struct {
 	readAt   time.Time
 }
 
+// hasRecovered reports whether the stream has stopped rejecting events, which would have renewed its patterns.
+func (s *knownStream) hasRecovered() bool { return time.Since(s.readAt) > 2*lookupInterval }
+
 func (s *knownStream) targetOf(subject string) string {
 	if subject == s.first {
 		return subject
@@ -88,10 +91,15 @@ func (t *targets) recordUnavailable(subject, stream string) {
 }
 
 // recordFullSubject keeps a subject that has reached MaxMsgsPerSubject from pausing the rest of its stream.
+// If that stream is no longer full, its other subjects become their own targets again. Otherwise each further
+// full subject would pause them all once.
 func (t *targets) recordFullSubject(subject string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.assign(subject, subject)
+	if stream := t.streamOf(subject); stream != nil && stream.hasRecovered() {
+		stream.patterns = nil
+	}
 }
 
 // recordFullStream looks up the subjects of the stream that has rejected subject, unless they are known.

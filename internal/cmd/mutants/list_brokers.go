@@ -19,6 +19,8 @@ var brokersMutants = []mutant{
 		"if held.position == d.position {", "if true {", "module brokers/nats", "LostMessages"},
 	{"nats: a message without its body reaches the runner", "brokers/nats/receive.go",
 		"s.stream.suspend()", "", "module brokers/nats", "HeadersOnlyStops"},
+	{"nats: a full subject pauses a stream that has recovered", "brokers/nats/targets.go",
+		"stream.patterns = nil", "", "module brokers/nats", "FullSubjectSeparates"},
 	{"nats: a full stream is probed for each subject", "brokers/nats/publisher.go",
 		"p.targets.learn(ctx, conn, subject, result)", "", "module brokers/nats", "FullStreamPauses"},
 	{"SQS leases are not extended", "brokers/sqs/receiver.go",
