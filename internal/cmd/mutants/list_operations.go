@@ -65,6 +65,8 @@ var operationsMutants = []mutant{
 		"state == GapConfirmed", "state.isConfirmed()", "./brokers/kafka", "TestRewind$/ResetAfterConfirmation"},
 	{"rewind: VACUUM FULL during a write counts as a restore", "internal/postgres/checkpointtable/store.go",
 		"select pg_catalog.pg_current_xact_id()", "select 1", "./internal/postgres/checkpointtable", "VacuumFullThatWaits"},
+	{"rewind: releasing the timers forgets a failover", "internal/postgres/checkpointtable/retire.go",
+		"!checkpoint.HasUnrecordedRestore(rows)", "true || !checkpoint.HasUnrecordedRestore(rows)", "./internal/postgres/checkpointtable", "TestRetireRecords"},
 	{"rewind: a mirrored topic hides the restore", "internal/postgres/checkpointtable/store.go",
 		"desc nulls last limit 1", "desc nulls first limit 1", "./brokers/kafka", "TestRewind$/MirrorWithoutOffsets"},
 	{"rewind: point-in-time recovery counts as a restart", "internal/postgres/checkpointtable/store.go",

@@ -78,7 +78,7 @@ var (
 		Set:   `rewind_state = case rewind_from when ` + openEndSQL + ` then '' else rewind_state end, ` + closeGapSQL,
 	}
 	// Release turns every state but Waiting into Normal, and forgets where the row was compared. It then holds
-	// no timers until a worker compares it again.
+	// no timers until a worker compares it again. Call [RecordRestore] first.
 	Release = Transition{
 		Where: `(rewind_state in ('confirmed', 'started') or ` + normalSQL + ` and ` + StaleSQL + `)`,
 		Set:   `rewind_state = '', server = null, ` + closeEndSQL,

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/postgres/checkpointtable"
 	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
@@ -36,6 +37,8 @@ func TestIncidents(t *testing.T) {
 		"LossyFailover":               lossyFailover,
 		"LossyFailoverFranz":          withFranz(lossyFailover),
 		"KilledWorker":                killedWorker,
+		"ReleasedAfterFailover":       failoverWithoutAConsumer(releaseOrders),
+		"RetiredAfterFailover":        failoverWithoutAConsumer(retireOrders),
 		"PointInTimeRecovery":         pointInTimeRecovery,
 		"Dump":                        dump,
 		"DeclaredSnapshot":            declaredSnapshot,
@@ -273,6 +276,43 @@ func killedWorker(s *shop) {
 	s.worker.CommitInterval = commitInterval
 	s.startOrders()
 	s.auditRestore()
+}
+
+// failoverWithoutAConsumer loses the call of a timer while the only Kafka consumer is stopped. No worker
+// records that failover, and the operator ends the wait of the timers.
+func failoverWithoutAConsumer(endWait func(*shop)) func(*shop) {
+	return func(s *shop) {
+		pair := s.useTwoServers()
+		stop := s.startOrders()
+		s.send("place", 0, 1)
+		s.awaitCommits()
+		stop()
+		s.must(pair.StopReplication)
+		stop = s.startExpiries()
+		s.awaitCall("expire 0")
+		stop()
+
+		s.must(s.primary.Kill)
+		s.must(s.standby.Promote)
+		s.db.Pool.Reset()
+		endWait(s)
+		s.startExpiries()
+		poll.Equal(s.t, "settled timers", 1, func() int {
+			return s.db.Int(s.t, "select count(*) from %s.processed_messages where message_id = 'expire 0'")
+		})
+		require.Equal(s.t, 1, s.callsByID()["expire 0"], "calls")
+		require.Equal(s.t, []string{"expire 0"}, s.setAside())
+	}
+}
+
+func releaseOrders(s *shop) {
+	_, err := operator.ReleaseTimers.Apply(s.t.Context(), s.db.Pool, s.db.Schema, "orders", "", "on-call")
+	require.NoError(s.t, err)
+}
+
+// retireOrders bypasses workers.Control, because the standby may lack the heartbeat in which the worker has stopped.
+func retireOrders(s *shop) {
+	require.NoError(s.t, checkpointtable.Retire(s.t.Context(), s.db.Pool, s.db.Schema, "orders"))
 }
 
 // pointInTimeRecovery recovers a base backup on a second server, while the app keeps running.
