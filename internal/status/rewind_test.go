@@ -95,10 +95,12 @@ values ('billing', 'a', 'failed', '', 3, '', '', '{}', '{}', '', now() + interva
 			return f.Code == status.TimersWaiting && f.Subscriber == "billing"
 		})
 	}
+	require.False(t, timersWait(), "an operator has released the subscriber")
+
+	db.MustExec(t, `update %s.checkpoints set compared_at = now(), server = `+checkpointtable.ServerSQL, db.Table("checkpoints"))
 	require.True(t, timersWait())
 
-	db.MustExec(t, `update %s.checkpoints set restored_at = now() - interval '1 hour', compared_at = now() - interval '1 hour',
-	server = `+checkpointtable.ServerSQL, db.Table("checkpoints"))
+	db.MustExec(t, "update %s.checkpoints set restored_at = now() - interval '1 hour', compared_at = now() - interval '1 hour'")
 	require.False(t, timersWait(), "no event is due")
 	overdue := outbox.Event{Topic: "t", NotBefore: time.Now().Add(-time.Minute)}
 	write := func(tx pgx.Tx) error { return outbox.Writer{Schema: db.Schema}.Write(t.Context(), tx, overdue) }
