@@ -39,6 +39,12 @@ func rewordedTexts() *strings.Replacer {
 		"the dead letters could not be closed in order",
 		"cannot close the dead-letter publisher",
 
+		"or set Config.MessageID",
+		"or set consumer.Config.MessageID, in an app through Consumer.Configure",
+
+		"or choose another Config.MessageID",
+		"or choose another consumer.Config.MessageID, in an app through Consumer.Configure",
+
 		"it must read host:port", "it must have the form host:port",
 		"make the dead letters with NewDeadLetter", "create the DeadLetter with NewDeadLetter",
 		"not made by New or Group", "not created by New or Group",
