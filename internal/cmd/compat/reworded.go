@@ -61,6 +61,7 @@ func rewordedTexts() *strings.Replacer {
 		"source of a runner already", "already the source of a runner",
 		"is required, or Batch, and both are nil", "is required unless Batch is set, and both are nil",
 		"*sql.DB is none", "*sql.DB is not a transaction",
+		"The retry has succeeded, unless", "The retry has succeeded.",
 		"running already", "already running",
 		"make the source with Queue or New", "create the source with Queue or New",
 	)
