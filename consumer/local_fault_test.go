@@ -82,6 +82,7 @@ func TestDecoderOutageOfOneMessageCountsIfOthersSucceed(t *testing.T) {
 		require.Empty(t, in.setAside())
 		f.trickle(10)
 		require.Len(t, in.setAside(), 1)
+		require.Equal(t, consumer.ReasonFailed, in.setAside()[0].Reason, "a message that waits for a dependency is stored too")
 	})
 }
 
