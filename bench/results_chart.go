@@ -19,12 +19,13 @@ type chartRow struct{ name, label, detail, style string }
 func allCharts() []chart {
 	defaults := chartRow{"app-1-1ms", "ackafter", "the defaults", "ours"}
 	workers := chartRow{"readme-1ms", "ackafter", "Workers: 10", "ours"}
+	queued := chartRow{"readme-queued-1ms", "ackafter", "Workers: 10 and QueueOne", "ours"}
 	batches := chartRow{"app-queued-1ms", "ackafter", "MaxBatch: 100 and QueueOne", "ours"}
 	return []chart{
 		{
 			path:    "../docs/images/scaling.svg",
 			contest: "readme",
-			rows:    []chartRow{defaults, workers, batches, {"hand-10-1ms", "Hand-written", "ten loops", "other"}},
+			rows:    []chartRow{defaults, workers, queued, batches, {"hand-10-1ms", "Hand-written", "ten loops", "other"}},
 		},
 		{
 			path:    "../docs/images/peers.svg",
