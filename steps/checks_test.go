@@ -91,6 +91,16 @@ func TestQueuedCheckPrecedesACompensation(t *testing.T) {
 		}), pgx.ErrNoRows)
 		o.requireState("done", 1, 0)
 	})
+	run("cleanup without the handler's context", func(o *order) {
+		o.ErrorIs(asMessage(o, func(ctx context.Context, tx pgx.Tx) error {
+			o.NoError(o.doIn(ctx, o.scope, charges))
+			o.NoError(queueCheck(tx, false))
+			_, err := steps.Do(ctx, o.scope, "ship", func(context.Context, string) (bool, error) { return true, nil })
+			o.ErrorIs(err, pgx.ErrNoRows)
+			return o.refund(context.Background())
+		}), pgx.ErrNoRows)
+		o.requireState("done", 1, 0)
+	})
 	run("the handler has seen the failure", func(o *order) {
 		o.NoError(o.do(charges))
 		o.ErrorIs(asMessage(o, func(ctx context.Context, tx pgx.Tx) error {

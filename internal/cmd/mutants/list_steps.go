@@ -71,6 +71,8 @@ var stepsMutants = []mutant{
 		"case isLocal && consumers == 0:", "case isLocal && false:", ".", "LocalDestinationNeeds"},
 	{"steps: a call does not wait for a queued check", "internal/postgres/txguard/guard_queue.go",
 		"g.turn.lastCheck = g.checks.queued", "", "./steps", "QueuedCheck"},
+	{"steps: cleanup code compensates after a failed check", "steps/undo.go",
+		"txguard.FailedCheckOf(s.claims)", "txguard.FailedCheckOf(nil)", "./steps", "QueuedCheckPrecedesACompensation"},
 	{"steps: a handler commits after ignoring a failed check", "internal/postgres/txguard/checks.go",
 		"g.rollbackOnly = err", "", "./steps", "QueuedCheck"},
 	{"consumertest: a missing Input passes", "consumer/consumertest/scenario_change.go",

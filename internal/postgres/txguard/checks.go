@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/aftercommit"
+	"github.com/ackafter/ackafter/internal/postgres/fence"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
@@ -69,6 +70,25 @@ func FailedCheck(ctx context.Context) error {
 	if g == nil {
 		return nil
 	}
+	return g.failedCheck()
+}
+
+// FailedCheckOf is FailedCheck for the running handlers that hold claims. It serves a caller whose context does
+// not identify its handler.
+func FailedCheckOf(claims []*fence.Claim) error {
+	for _, c := range claims {
+		f, ok := c.Tx().(*fencedTx)
+		if !ok || !c.Running() {
+			continue
+		}
+		if err := f.guard.failedCheck(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (g *guard) failedCheck() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.checks.stepErr
