@@ -41,6 +41,9 @@ func Example() {
 		Source:     memory.New(),
 		Inbox:      in,
 		Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, o order) error {
+			if o.Amount == 0 { // a missing or misspelled field decodes as zero
+				return consumer.Permanent(errors.New("the order has no amount"))
+			}
 			tag, err := tx.Exec(ctx, `update accounts set balance = balance - $2 where id = $1`, o.Account, o.Amount)
 			if err == nil && tag.RowsAffected() == 0 {
 				err = fmt.Errorf("there is no account %q", o.Account) // otherwise the order would count as processed

@@ -30,7 +30,8 @@ func declareRestore(ctx context.Context, c *invocation) error {
 	}
 	return c.print(map[string]bool{"restored": true}, func(t *printer) {
 		t.row("The restore is recorded. Pause the destinations that have scheduled events, until producers have sent their lost work again.")
-		t.row("Then start the Kafka consumers first, and the other workers after them. docs/restores.md has the runbook.")
+		t.row("Before you start the workers, follow the runbook in docs/restores.md: brokers other than Kafka need preparation, and UndoOrphans must wait.")
+		t.row("Then start the Kafka consumers first, and the other workers after them.")
 	})
 }
 

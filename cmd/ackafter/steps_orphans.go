@@ -58,7 +58,8 @@ func undoOrphans(ctx context.Context, c *invocation, minAge time.Duration) error
 		Title: "Canceled calls",
 		None:  "No call was canceled. Calls younger than --older-than are skipped.",
 		Advice: "Nothing is compensated yet. The application's next Store.UndoOrphans sends these compensations. " +
-			"Otherwise send each with its key, and then run `ackafter steps resolve --no-effect`.",
+			"Otherwise check that your own tables have not booked its result, send each with its key, " +
+			"and then run `ackafter steps resolve --no-effect`.",
 		Columns: []string{"id", "scope", "step", "result", "compensation_key"},
 		Rows:    canceled,
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -56,6 +57,9 @@ func (s *server) book(tx pgx.Tx, r *http.Request) (answer string, err error) {
 	var payment struct{ Order, Amount int }
 	if err := json.NewDecoder(r.Body).Decode(&payment); err != nil {
 		return "", err
+	}
+	if payment.Amount == 0 { // a missing or misspelled field decodes as zero
+		return "", errors.New("the payment has no amount")
 	}
 	var id int
 	err = tx.QueryRow(r.Context(), `with debit as (update accounts set balance = balance - $3 where name = $2)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -66,6 +67,9 @@ func work(ctx context.Context, pool *pgxpool.Pool, schema string, hooks *webhook
 		Inbox:      in,
 		CrashLimit: 1000, // the kills are not the fault of any message
 		Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, p payment) error {
+			if p.Amount == 0 { // a missing or misspelled field decodes as zero
+				return consumer.Permanent(errors.New("the payment has no amount"))
+			}
 			_, err := tx.Exec(ctx, `insert into `+schema+`.ledger values ($1, $2)`, p.ID, p.Amount)
 			return err
 		}),
