@@ -101,6 +101,15 @@ func TestQueuedCheckPrecedesACompensation(t *testing.T) {
 		}), pgx.ErrNoRows)
 		o.requireState("done", 1, 0)
 	})
+	run("cleanup after the first step of a retry", func(o *order) {
+		o.NoError(o.do(charges))
+		o.ErrorIs(asMessage(o, func(ctx context.Context, tx pgx.Tx) error {
+			o.NoError(queueCheck(tx, false))
+			o.ErrorIs(o.doIn(ctx, o.scope, charges), pgx.ErrNoRows)
+			return o.refund(context.Background())
+		}), pgx.ErrNoRows)
+		o.requireState("done", 1, 0)
+	})
 	run("the handler has seen the failure", func(o *order) {
 		o.NoError(o.do(charges))
 		o.ErrorIs(asMessage(o, func(ctx context.Context, tx pgx.Tx) error {

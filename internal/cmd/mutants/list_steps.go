@@ -73,6 +73,8 @@ var stepsMutants = []mutant{
 		"g.turn.lastCheck = g.checks.queued", "", "./steps", "QueuedCheck"},
 	{"steps: cleanup code compensates after a failed check", "steps/undo.go",
 		"txguard.FailedCheckOf(s.claims)", "txguard.FailedCheckOf(nil)", "./steps", "QueuedCheckPrecedesACompensation"},
+	{"steps: cleanup code cannot find its handler", "steps/do.go",
+		"scope.bindClaim(ctx)", "", "./steps", "QueuedCheckPrecedesACompensation"},
 	{"steps: a handler commits after ignoring a failed check", "internal/postgres/txguard/checks.go",
 		"g.rollbackOnly = err", "", "./steps", "QueuedCheck"},
 	{"consumertest: a missing Input passes", "consumer/consumertest/scenario_change.go",
