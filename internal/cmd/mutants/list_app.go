@@ -5,7 +5,7 @@ var appMutants = []mutant{
 		") is null then now() end", ") is null or true then now() end", "./inbox", "ExactHorizonProtects"},
 	{"exact horizon: a new subscriber is never late", "internal/postgres/horizon/exact.go",
 		"cutoff.Before(e.firstRun)", "!e.firstRun.IsZero()", "./inbox", "ExactHorizonLets"},
-	{"local: one shard of a backlog keeps its turn", "outbox/held.go",
+	{"local: one shard of a backlog keeps its turn", "outbox/place.go",
 		".Abs() < readTogether", ".Abs() < 0", ".", "TestLocalBacklogBeginsWithItsOldest"},
 	{"periodic: a tick ignores a restore", "internal/periodic/job.go",
 		"NotBefore: tick,", "", ".", "TestEveryRepeatsNoCall"},
