@@ -45,6 +45,15 @@ func rewordedTexts() *strings.Replacer {
 		"or choose another Config.MessageID",
 		"or choose another consumer.Config.MessageID, in an app through Consumer.Configure",
 
+		`"has no key", "would lose acknowledged messages"`,
+		`"has no key", "cannot deliver them again"`,
+
+		"level=INFO.*a restore from a backup would lose acknowledged messages",
+		"level=INFO.*advice for production: plan how producers resend",
+
+		"level=INFO.*would lose acknowledged messages",
+		"level=INFO.*advice for production: use a synchronous standby",
+
 		"it must read host:port", "it must have the form host:port",
 		"make the dead letters with NewDeadLetter", "create the DeadLetter with NewDeadLetter",
 		"not made by New or Group", "not created by New or Group",
