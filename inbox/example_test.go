@@ -99,6 +99,9 @@ func ExampleQueue() {
 	cfg := consumer.Config[pgx.Tx]{
 		MaxBatch: 100,
 		Handler: consumer.JSON(func(_ context.Context, tx pgx.Tx, o order) error {
+			if o.Amount == 0 { // a missing or misspelled field decodes as zero
+				return consumer.Permanent(errors.New("the order has no amount"))
+			}
 			return errors.Join(
 				inbox.Queue(tx, `insert into entries (account, amount) values ($1, $2)`, o.Account, -o.Amount),
 				inbox.Queue(tx, `update accounts set balance = balance - $2 where id = $1`, o.Account, o.Amount))

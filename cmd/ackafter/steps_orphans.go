@@ -25,7 +25,8 @@ func orphans(ctx context.Context, c *invocation) error {
 	case *undo && *yes:
 		return undoOrphans(ctx, c, minAge)
 	case *undo:
-		return usagef("after --undo, a retry of these requests fails, and each call must be compensated. %s. Add --yes to confirm", extent)
+		return usagef("after --undo, a retry of these requests fails, and each call must be compensated, "+
+			"so first check that your own tables have not booked it. %s. Add --yes to confirm", extent)
 	case c.id != "":
 		return usagef("an ID selects the scope for --undo; to list its steps, use `ackafter steps show`")
 	}
@@ -58,7 +59,7 @@ func undoOrphans(ctx context.Context, c *invocation, minAge time.Duration) error
 		Title: "Canceled calls",
 		None:  "No call was canceled. Calls younger than --older-than are skipped.",
 		Advice: "Nothing is compensated yet. The application's next Store.UndoOrphans sends these compensations. " +
-			"Otherwise check that your own tables have not booked its result, send each with its key, " +
+			"Otherwise send each with its key, unless your own tables have booked the call, " +
 			"and then run `ackafter steps resolve --no-effect`.",
 		Columns: []string{"id", "scope", "step", "result", "compensation_key"},
 		Rows:    canceled,
