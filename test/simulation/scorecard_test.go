@@ -41,9 +41,13 @@ func TestScorecard(t *testing.T) {
 		require.NoError(t, os.WriteFile(scorecardFile, []byte(accepted.String()), 0o644))
 		return
 	}
-	for name, f := range measured {
-		for _, regression := range f.regressions(accepted[name]) {
-			t.Errorf("%s: %s; if that is intended, run make scorecard ACCEPT=1 INCIDENT=%[1]s", name, regression)
+	for _, i := range selected {
+		f, ok := measured[i.name]
+		if !ok {
+			continue
+		}
+		for _, regression := range f.regressions(accepted[i.name], i.lastDelay()) {
+			t.Errorf("%s: %s; if that is intended, run make scorecard ACCEPT=1 INCIDENT=%[1]s", i.name, regression)
 		}
 	}
 }
@@ -58,7 +62,7 @@ func acceptedScorecard(t *testing.T) scorecard {
 
 // regressions describes each figure that is clearly worse than the accepted one. The load of the machine
 // does not affect fake time, but the jitter of delays and the order of goroutines differ between runs.
-func (f figures) regressions(accepted figures) (found []string) {
+func (f figures) regressions(accepted figures, lastDelay time.Duration) (found []string) {
 	if limit := accepted.onTime - 10; f.onTime < limit {
 		found = append(found, fmt.Sprintf("%d%% of the healthy messages are on time, and the limit is %d%%", f.onTime, limit))
 	}
@@ -66,8 +70,8 @@ func (f figures) regressions(accepted figures) (found []string) {
 	if limit := accepted.failedCalls*13/10 + 100; f.failedCalls > limit {
 		found = append(found, fmt.Sprintf("%d calls failed, and the limit is %d", f.failedCalls, limit))
 	}
-	// A fault may end just before or just after an attempt, which a delay of a minute may follow.
-	if limit := accepted.catchUp*13/10 + time.Minute; f.catchUp > limit {
+	// A fault may end just before or just after an attempt, which lastDelay may follow.
+	if limit := accepted.catchUp*13/10 + lastDelay; f.catchUp > limit {
 		found = append(found, fmt.Sprintf("catching up took %v, and the limit is %v", f.catchUp, limit))
 	}
 	if limit := accepted.needOperator; f.needOperator > limit {
@@ -98,7 +102,7 @@ func TestScorecardReportsOnlyClearRegressions(t *testing.T) {
 		better 100% 100 6s 0 3.0 1.0 critical 5s 1 critical
 		worse 53% 2000 10m 2 20.0 90.0 critical 10m 16 ok`)
 	require.NoError(t, err)
-	require.Empty(t, card["jitter"].regressions(card["accepted"]))
-	require.Empty(t, card["better"].regressions(card["accepted"]))
-	require.Len(t, card["worse"].regressions(card["accepted"]), 8, "one for each figure, the late page, and its changes")
+	require.Empty(t, card["jitter"].regressions(card["accepted"], time.Minute))
+	require.Empty(t, card["better"].regressions(card["accepted"], time.Minute))
+	require.Len(t, card["worse"].regressions(card["accepted"], time.Minute), 8, "one for each figure, the late page, and its changes")
 }
