@@ -70,6 +70,7 @@ func unpack(ctx context.Context, r release, dir string) ([]string, error) {
 		}
 		if strings.HasSuffix(name, ".go") {
 			content = rewritePaths(content, library)
+			content = tolerateMissingDrain(content)
 			content = []byte(reworded.Replace(string(content)))
 		}
 		return writeFile(filepath.Join(dir, name), content)
@@ -97,6 +98,13 @@ func rewritePaths(source []byte, library string) []byte {
 	const constant = "modulePath = "
 	source = bytes.ReplaceAll(source, []byte(constant+strconv.Quote(libraryModule)), []byte(constant+strconv.Quote(releasedModule)))
 	return ownPath.ReplaceAll(source, []byte(`"`+releasedModule+`$1`))
+}
+
+// tolerateMissingDrain repairs the test inbox of 0.7.0. The library cannot put a drain into the release's copy of
+// package recovery, and the panic would end all tests of package consumer.
+func tolerateMissingDrain(source []byte) []byte {
+	const drain = "recovery.DrainOf[consumer.Failure](ctx)"
+	return bytes.ReplaceAll(source, []byte(drain+".Accepts("), []byte(drain+" == nil || "+drain+".Accepts("))
 }
 
 func archive(ctx context.Context, commit string) (fs.FS, error) {
