@@ -45,15 +45,6 @@ func rewordedTexts() *strings.Replacer {
 		"or choose another Config.MessageID",
 		"or choose another consumer.Config.MessageID, in an app through Consumer.Configure",
 
-		`"has no key", "would lose acknowledged messages"`,
-		`"has no key", "cannot deliver them again"`,
-
-		"level=INFO.*a restore from a backup would lose acknowledged messages",
-		"level=INFO.*advice for production: plan how producers resend",
-
-		"level=INFO.*would lose acknowledged messages",
-		"level=INFO.*advice for production: use a synchronous standby",
-
 		"it must read host:port", "it must have the form host:port",
 		"make the dead letters with NewDeadLetter", "create the DeadLetter with NewDeadLetter",
 		"not made by New or Group", "not created by New or Group",
@@ -73,5 +64,20 @@ func rewordedTexts() *strings.Replacer {
 		"The retry has succeeded, unless", "The retry has succeeded.",
 		"running already", "already running",
 		"make the source with Queue or New", "create the source with Queue or New",
+	)
+}
+
+// rewordedStartupLine is like rewordedTexts for the advice about restores. Its patterns include the tests' own
+// code, because the warning about an asynchronous standby has kept the old words.
+func rewordedStartupLine() *strings.Replacer {
+	return strings.NewReplacer(
+		`"has no key", "would lose acknowledged messages"`,
+		`"has no key", "cannot deliver them again"`,
+
+		"level=INFO.*a restore from a backup would lose acknowledged messages",
+		"level=INFO.*advice for production: plan how producers resend",
+
+		"level=INFO.*would lose acknowledged messages",
+		"level=INFO.*advice for production: use a synchronous standby",
 	)
 }

@@ -48,6 +48,7 @@ func unpack(ctx context.Context, r release, dir string) ([]string, error) {
 	}
 	var packages []string
 	reworded := rewordedTexts()
+	startupLine := rewordedStartupLine()
 	err = fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
@@ -72,6 +73,7 @@ func unpack(ctx context.Context, r release, dir string) ([]string, error) {
 			content = rewritePaths(content, library)
 			content = tolerateMissingDrain(content)
 			content = []byte(reworded.Replace(string(content)))
+			content = []byte(startupLine.Replace(string(content)))
 		}
 		return writeFile(filepath.Join(dir, name), content)
 	})
