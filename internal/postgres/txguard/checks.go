@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/aftercommit"
@@ -14,9 +15,12 @@ import (
 // checks tracks the statements of QueueOne. Such a statement can decide whether an external call is allowed, as
 // a debit does for a payout, so a step waits for its result. guard.mu protects it.
 type checks struct {
-	queued  int   // so far; they are sent in this order
-	passed  int   // how many of them are known to have changed one row
-	stepErr error // the failure, if a step has sent the statements
+	queued int // so far; they are sent in this order
+	passed int // how many of them are known to have changed one row
+
+	// stepErr is the failure, if a step has sent the statements. Reading it needs no lock, because guard.mu is
+	// held while a check waits for a row, and the handler that has locked that row may be the one that asks.
+	stepErr atomic.Pointer[error]
 }
 
 func isCheck(s queuedStatement) bool { return s.oneRow }
@@ -89,9 +93,10 @@ func FailedCheckOf(claims []*fence.Claim) error {
 }
 
 func (g *guard) failedCheck() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.checks.stepErr
+	if err := g.checks.stepErr.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // trySendChecks returns the result of AwaitChecks, or a channel to wait for if another call is active. It holds
@@ -121,7 +126,8 @@ func (g *guard) trySendChecks(ctx context.Context) (idle <-chan struct{}, err er
 	g.calls.finish(g.pg, err)
 	if err != nil {
 		g.rollbackOnly = err
-		g.checks.stepErr = err
+		failure := err // so that a success allocates nothing
+		g.checks.stepErr.Store(&failure)
 		return nil, err
 	}
 	g.checks.pass(queued)
@@ -143,5 +149,5 @@ func (g *guard) hasQueuedCheck() bool {
 func (g *guard) failedOutsideStep() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.rollbackOnly != nil && g.checks.stepErr == nil
+	return g.rollbackOnly != nil && g.failedCheck() == nil
 }
