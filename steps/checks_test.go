@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/steps"
 )
 
@@ -118,6 +119,61 @@ func TestQueuedCheckPrecedesACompensation(t *testing.T) {
 			return o.refund(ctx)
 		}), pgx.ErrNoRows)
 		o.requireState("undone", 1, 1)
+	})
+}
+
+// Undo cannot tell which of the two handlers has called it, so it verifies the claims of both.
+func TestQueuedCheckDoesNotHoldUpTheCompensationThatItWaitsFor(t *testing.T) {
+	orders(t)("shared row", func(o *order) {
+		o.db.MustExec(o.t, `create table %s.orders as select 0 as version`)
+		update := o.db.SQL(`update %s.orders set version = version + 1`)
+		ship := func(ctx context.Context, tx pgx.Tx) error {
+			if err := inbox.QueueOne(tx, update); err != nil {
+				return err
+			}
+			_, err := steps.Do(ctx, o.scope, "ship", charges)
+			return err
+		}
+		var running sync.WaitGroup
+		defer running.Wait()
+		o.NoError(asMessage(o, func(ctx context.Context, tx pgx.Tx) error {
+			o.NoError(inbox.ExecOne(ctx, tx, update))
+			o.NoError(o.doIn(ctx, o.scope, charges))
+			running.Go(func() { assert.NoError(o.t, asRequest(o, ship)) })
+			o.awaitLockWait(update)
+			return o.refund(context.Background())
+		}))
+		running.Wait()
+		o.Len(o.refunds, 1)
+		o.Equal(2, o.db.Int(o.t, `select version from %s.orders`))
+	})
+}
+
+// awaitLockWait returns once a session waits for a lock in the statement sql.
+func (o *order) awaitLockWait(sql string) {
+	poll.Until(o.t, "the statement waits for a lock", func() bool {
+		return o.db.Int(o.t, `select count(*) from pg_stat_activity where wait_event_type = 'Lock' and strpos(query, $1) > 0`, sql) > 0
+	})
+}
+
+// A handler need not wait for a step whose result it does not use.
+func TestQueuedCheckOfAnAbandonedStepPrecedesTheCommit(t *testing.T) {
+	orders(t)("abandoned step", func(o *order) {
+		o.db.MustExec(o.t, `create table %s.orders as select 0 as version`)
+		update := o.db.SQL(`update %s.orders set version = version + 1`)
+		blocker, err := o.db.Pool.Begin(o.t.Context())
+		o.NoError(err)
+		o.NoError(inbox.ExecOne(o.t.Context(), blocker, update))
+		var running sync.WaitGroup
+		defer running.Wait()
+		o.NoError(asMessage(o, func(ctx context.Context, tx pgx.Tx) error {
+			o.NoError(inbox.QueueOne(tx, update))
+			running.Go(func() { _, _ = steps.Do(ctx, o.scope, "notify", charges) })
+			o.awaitLockWait(update)
+			running.Go(func() { assert.NoError(o.t, blocker.Rollback(o.t.Context())) })
+			return nil
+		}))
+		o.Equal(1, o.db.Int(o.t, `select version from %s.orders`))
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/aftercommit"
@@ -15,12 +14,9 @@ import (
 // checks tracks the statements of QueueOne. Such a statement can decide whether an external call is allowed, as
 // a debit does for a payout, so a step waits for its result. guard.mu protects it.
 type checks struct {
-	queued int // so far; they are sent in this order
-	passed int // how many of them are known to have changed one row
-
-	// stepErr is the failure, if a step has sent the statements. Reading it needs no lock, because guard.mu is
-	// held while a check waits for a row, and the handler that has locked that row may be the one that asks.
-	stepErr atomic.Pointer[error]
+	queued  int   // so far; they are sent in this order
+	passed  int   // how many of them are known to have changed one row
+	stepErr error // the failure, if a step has sent the statements
 }
 
 func isCheck(s queuedStatement) bool { return s.oneRow }
@@ -93,45 +89,67 @@ func FailedCheckOf(claims []*fence.Claim) error {
 }
 
 func (g *guard) failedCheck() error {
-	if err := g.checks.stepErr.Load(); err != nil {
-		return *err
-	}
-	return nil
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.checks.stepErr
 }
 
-// trySendChecks returns the result of AwaitChecks, or a channel to wait for if another call is active. It holds
-// g.mu while it sends, so that other goroutines of the handler wait instead of finding the connection busy.
+// trySendChecks returns the result of AwaitChecks, or a channel to wait for if another call is active.
 func (g *guard) trySendChecks(ctx context.Context) (idle <-chan struct{}, err error) {
+	g.sendingChecks.Lock()
+	defer g.sendingChecks.Unlock()
+	queued, idle, err := g.takeChecks(ctx)
+	if len(queued) == 0 {
+		return idle, err
+	}
+	err = sendInOrder(ctx, g.conn, queued)
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.calls.finish(g.pg, err)
+	if err != nil {
+		g.rollbackOnly = err
+		g.checks.stepErr = err
+		return nil, err
+	}
+	g.checks.pass(queued)
+	return nil, nil
+}
+
+// takeChecks begins a call and returns the statements to send, if a step must and can send them now. Otherwise it
+// returns the results of trySendChecks.
+func (g *guard) takeChecks(ctx context.Context) (queued []queuedStatement, idle <-chan struct{}, err error) {
 	h := aftercommit.HandlerOf(ctx)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
 	case !g.isTurnOf(h), g.checks.passed >= g.turn.lastCheck:
-		return nil, nil
+		return nil, nil, nil
 	case g.rollbackOnly != nil:
-		return nil, g.rollbackOnly
+		return nil, nil, g.rollbackOnly
 	case ctx.Err() != nil: // the statements stay queued, because the handler may continue without the step
-		return nil, ctx.Err()
+		return nil, nil, ctx.Err()
 	case g.calls.active > 0:
-		return g.calls.whenIdle(), nil
+		return nil, g.calls.whenIdle(), nil
 	case g.pg.IsBusy():
-		return nil, ErrChecksUnsent
+		return nil, nil, ErrChecksUnsent
 	case stateOf(g.pg) == txNone: // the statements would autocommit
-		return nil, ErrTransactionEnded
+		return nil, nil, ErrTransactionEnded
+	case len(g.queued) == 0: // a call must not begin without a statement
+		return nil, nil, nil
 	}
-	queued := g.queued
+	queued = g.queued
 	g.queued = nil
 	g.calls.active++
-	err = sendInOrder(ctx, g.conn, queued)
-	g.calls.finish(g.pg, err)
-	if err != nil {
-		g.rollbackOnly = err
-		failure := err // so that a success allocates nothing
-		g.checks.stepErr.Store(&failure)
-		return nil, err
-	}
-	g.checks.pass(queued)
-	return nil, nil
+	return queued, nil, nil
+}
+
+// lockBetweenChecks locks g.mu once no step is sending checks. The handler has not asked for that use of its
+// connection, so its other goroutines wait instead of finding the connection busy.
+func (g *guard) lockBetweenChecks() {
+	g.sendingChecks.Lock()
+	defer g.sendingChecks.Unlock()
+	g.mu.Lock()
 }
 
 func (g *guard) passChecks(statements []queuedStatement) {
@@ -149,5 +167,5 @@ func (g *guard) hasQueuedCheck() bool {
 func (g *guard) failedOutsideStep() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.rollbackOnly != nil && g.failedCheck() == nil
+	return g.rollbackOnly != nil && g.checks.stepErr == nil
 }
