@@ -61,21 +61,31 @@ func TestQueriesDoNotGrowWithSubscribersOrDestinations(t *testing.T) {
 	require.Equal(t, add(1), add(2))
 }
 
-// Another subscriber makes each reason look common, so that the index on failed_at seems to find a row at once.
+// Another subscriber makes a reason look common, so that the index on failed_at seems to find a row at once.
 func TestRareReasonIsFoundWithoutReadingTheOthers(t *testing.T) {
 	t.Parallel()
-	db := pgtest.New(t)
-	db.MustExec(t, running("billing", ""))
-	db.MustExec(t, startedLongAgo)
-	db.MustExec(t, failedRows("billing", 5000, "1 h", "null"))
-	db.MustExec(t, `update %s.failed_messages set failed_at = failed_at - random() * interval '1 h'`)
-	db.MustExec(t, storedRows("billing", "waiting", "no order yet", 2, 1, "10 min", "5 min"))
-	db.MustExec(t, storedRows("shipping", "waiting", "no order yet", 6000, 3000, "10 min", "5 min"))
-	db.MustExec(t, `insert into %s.pauses (subscriber_id, topic, reason, actor) values ('shipping', '', '', '')`)
-	db.MustExec(t, "analyze %s.failed_messages")
-	_, pages := costOf(t, db, (*reader).pauses, (*reader).standstills, (*reader).dependencies, (*reader).postponed)
-	require.Positive(t, pages)
-	require.Less(t, pages, 600)
+	// With far fewer rows, the planner chooses the right index for any form of the queries.
+	const others = 20_000
+	for commonReason, keys := range map[string]int{"waiting": others, "behind": others / 2} {
+		t.Run(commonReason, func(t *testing.T) {
+			t.Parallel()
+			db := pgtest.New(t)
+			db.MustExec(t, running("billing", ""))
+			db.MustExec(t, startedLongAgo)
+			db.MustExec(t, failedRows("billing", 2000, "1 h", "null"))
+			// The times are scattered, so that each row costs a page. An update would leave dead rows, which
+			// every scan reads again while another test holds a snapshot.
+			db.MustExec(t, `alter table %s.failed_messages alter failed_at type timestamptz
+using failed_at - abs(mod(hashtext(message_id), 3600)) * interval '1 s'`)
+			db.MustExec(t, storedRows("billing", "waiting", "no order yet", 2, 1, "10 min", "5 min"))
+			db.MustExec(t, storedRows("shipping", "waiting", "no order yet", others, keys, "10 min", "5 min"))
+			db.MustExec(t, `insert into %s.pauses (subscriber_id, topic, reason, actor) values ('shipping', '', '', '')`)
+			db.MustExec(t, "analyze %s.failed_messages")
+			_, pages := costOf(t, db, (*reader).pauses, (*reader).standstills, (*reader).dependencies, (*reader).postponed)
+			require.Positive(t, pages)
+			require.Less(t, pages, 600)
+		})
+	}
 }
 
 func TestOldEventsAreNotReadForTheRateOfArrivals(t *testing.T) {
