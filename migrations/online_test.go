@@ -42,9 +42,19 @@ func scannedTables(t *testing.T, pool *pgxpool.Pool, schema, sql string) (scanne
 	return scanned
 }
 
+// newDatabase creates a database, and returns the option of connect that selects it. In the shared
+// database, a concurrent index build would wait for the transactions of other tests.
+func newDatabase(t *testing.T) func(*pgxpool.Config) {
+	t.Helper()
+	admin, name := connect(t), newSchema(t, "online_")
+	run(t, admin, "create database "+name)
+	t.Cleanup(func() { run(t, admin, "drop database "+name+" with (force)") })
+	return func(cfg *pgxpool.Config) { cfg.ConnConfig.Database = name }
+}
+
 func TestNoMigrationScansATableInItsTransaction(t *testing.T) {
 	t.Parallel()
-	pool, schema := connect(t), newSchema(t, "scans_")
+	pool, schema := connect(t, newDatabase(t)), newSchema(t, "scans_")
 	for i, m := range loadAll(schema) {
 		sql := m.guarded
 		if i >= Version && m.name > lastUnguarded {
@@ -93,8 +103,7 @@ func indexDefinitions(t *testing.T, pool *pgxpool.Pool, schema string) []string 
 	return all
 }
 
-// upgrade is a schema of release 0.2.0 whose table steps is large. It has a database of its own,
-// because a concurrent build waits for the transactions of other tests.
+// upgrade is a schema of release 0.2.0 whose table steps is large. It has a database of its own.
 type upgrade struct {
 	pool     *pgxpool.Pool
 	cfg      Config
@@ -103,10 +112,7 @@ type upgrade struct {
 
 func newUpgrade(t *testing.T) upgrade {
 	t.Helper()
-	admin, name := connect(t), newSchema(t, "upgrade_")
-	run(t, admin, "create database "+name)
-	t.Cleanup(func() { run(t, admin, "drop database "+name+" with (force)") })
-	u := upgrade{cfg: Config{Schema: `it's "large"`, Strict: true}, database: func(cfg *pgxpool.Config) { cfg.ConnConfig.Database = name }}
+	u := upgrade{cfg: Config{Schema: `it's "large"`, Strict: true}, database: newDatabase(t)}
 	u.pool = connect(t, u.database, func(cfg *pgxpool.Config) { cfg.MaxConns = 4 })
 	for _, m := range loadAll(u.cfg.Schema)[:Version+9] {
 		run(t, u.pool, m.up)
