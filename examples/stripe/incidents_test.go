@@ -80,6 +80,21 @@ func (w *world) requireBalance(customer string, charges, returned int) {
 	require.Equal(w.t, []int{charges, returned}, []int{gotCharges, gotReturned}, "charges and refunds of %s", customer)
 }
 
+func TestRequestsNeedTheOrdersCustomerAndACard(t *testing.T) {
+	t.Parallel()
+	w := startCheckout(t)
+	order := "/orders/" + w.call("cus_1", "/orders", "place")
+	owner := client{shopURL: "http://" + w.listener.Addr().String(), customer: "cus_1"}
+	stranger := client{shopURL: owner.shopURL, customer: "cus_2"}
+
+	_, err := call[string](t.Context(), stranger, http.MethodPost, order+"/refund", "refund")
+	require.ErrorContains(t, err, "404 Not Found")
+	_, err = call[orderState](t.Context(), stranger, http.MethodGet, order, "")
+	require.ErrorContains(t, err, "404 Not Found")
+	_, err = call[string](t.Context(), owner, http.MethodPost, order+"/pay", "no card")
+	require.ErrorContains(t, err, "400 Bad Request")
+}
+
 func TestWrongKeyDeclinesAndExpiresNothing(t *testing.T) {
 	t.Parallel()
 	w := startCheckout(t)
@@ -156,12 +171,13 @@ func TestRefundOfADisputedPaymentBlocksNothing(t *testing.T) {
 
 func TestRequestThatIsRepeatedAfterARestoreChargesOnce(t *testing.T) {
 	t.Parallel()
-	w := newBilling(t)
+	w := newWorld(t.Context(), t)
+	w.stripe.locked(func() { w.stripe.onEffect = nil }) // no webhooks
 	process := w.start()
 	order := w.buy("cus_1", "succeeded")
 	w.settle()
 	process.Kill()
-	w.exec(`truncate orders, invoices, shipments, ackafter.outbox_scheduled, ackafter.processed_messages, ackafter.steps, ackafter.api_idempotency cascade`)
+	w.exec(`truncate orders, shipments, ackafter.outbox_scheduled, ackafter.processed_messages, ackafter.steps, ackafter.api_idempotency cascade`)
 	w.start()
 
 	require.Equal(t, order, w.buy("cus_1", "succeeded"))

@@ -10,19 +10,3 @@ create table if not exists orders (
 create table if not exists shipments (
 	order_id text not null
 );
-
-create table if not exists subscriptions (
-	id          text primary key,
-	started     timestamptz not null,
-	next_period int not null default 0,
-	active      bool not null default true,
-	customer    text not null,
-	card        text not null,
-	cents       bigint not null
-);
-
-create table if not exists invoices (
-	order_id     text primary key references orders,
-	subscription text not null,
-	tries        int not null default 0
-);
