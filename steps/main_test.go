@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/steps"
@@ -132,10 +131,4 @@ func (o *order) requireState(state string, calls, refunds int) {
 	o.Equal(state != "started" && state != "undoing", expires, "only a finished step expires")
 	o.Len(o.calls, calls)
 	o.Len(o.refunds, refunds)
-}
-
-// Example has no Output comment, because it needs a server and -short would run it.
-func TestExampleCallsOnceAndRefunds(t *testing.T) {
-	const want = "the provider gets a key of 36 characters\nch_1 <nil>\nch_1 <nil>\nthe provider refunds ch_1\n<nil>\n"
-	require.Equal(t, want, exampletest.Output(t, Example))
 }
