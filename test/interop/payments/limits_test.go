@@ -13,8 +13,8 @@ import (
 	"github.com/ackafter/ackafter/steps"
 )
 
-// Asking first makes NotSent ineffective, so the step has to wait, and then relies on its Lookup.
-func TestStepWithoutKeysThatAsksFirstOutlastsARateLimit(t *testing.T) {
+// The search of docs/restores.md makes NotSent ineffective, so the step has to wait, and then relies on its Lookup.
+func TestStepWithoutKeysThatSearchesOutlastsARateLimit(t *testing.T) {
 	t.Parallel()
 	db := pgtest.New(t)
 	store, err := steps.New(db.Pool, steps.Config{Schema: db.Schema})

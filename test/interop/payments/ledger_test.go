@@ -1,0 +1,212 @@
+package payments
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/outbox"
+	"github.com/ackafter/ackafter/steps"
+)
+
+// Guarantee: S1.
+func TestLedgerBalancesOnOrdinaryDays(t *testing.T) {
+	t.Parallel()
+	const orders, days = 40, 7
+	for seed := range testmain.Size[uint64](1, 20) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			l := newLedger(t, func(*ledger) {})
+			random := rand.New(rand.NewPCG(seed, 0))
+			var histories []*history
+			for i := range orders {
+				histories = append(histories, l.place(fmt.Sprint("order-", i)))
+			}
+			for range days {
+				for _, h := range histories {
+					if h.state != "canceled" {
+						a := randomAction(random, h.state)
+						l.begin(h, a, randomConditions(random, a))
+					}
+				}
+				l.finish()
+				require.NoError(t, l.audit(histories...))
+			}
+			require.Positive(t, l.resolved, "no step has needed the operator")
+			require.Zero(t, l.db.Int(t, `select count(*) from ackafter.steps where state in ('started', 'undoing')`))
+		})
+	}
+}
+
+func TestLedgerRunsThePrintedBlock(t *testing.T) {
+	t.Parallel()
+	read := func(path string) string {
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		return strings.Join(strings.Fields(string(text)), " ")
+	}
+	block := regexp.MustCompile("```go(.*?)```").FindStringSubmatch(read("../../../docs/payments.md"))
+	require.NotNil(t, block)
+	require.Contains(t, read("guide_test.go"), "func newHandler(app *ackafter.App, provider charger) handler {"+block[1]+"return charge }")
+}
+
+// ledger runs a shop, and plays its API, its operator and its auditor.
+type ledger struct {
+	*service
+	shop
+	commandID func(c command, request string) string // starts with the order and a slash
+	sent      map[string]bool                        // by ID
+	resolved  int                                    // steps
+}
+
+// newLedger starts a shop that follows the guide, apart from what change does to it.
+func newLedger(t *testing.T, change func(*ledger)) *ledger {
+	l := &ledger{service: newService(t), sent: map[string]bool{}}
+	l.gateway = &gateway{accounts: map[string]*account{}}
+	l.client = l.gateway
+	l.refund = l.refundIfOpen
+	l.commandID = func(_ command, request string) string { return request }
+	l.db.MustExec(t, ledgerTables)
+	l.start(func(app *ackafter.App, charge handler) {
+		l.store = app.Steps()
+		l.charge = charge
+		change(l)
+		app.Consume(ackafter.Consumer{
+			Name:    "billing",
+			Source:  app.Local("billing", func(c *outbox.Config) { c.Poll = 10 * time.Millisecond }),
+			Handler: consumer.JSON(l.handleWithFaults),
+			Workers: 4,
+			Configure: func(c *consumer.Config[pgx.Tx]) { // every failure is set aside, so later commands could overtake it
+				c.Attempts = 1
+				c.Retry.Max = time.Millisecond
+				c.RetryLater = slices.Repeat([]time.Duration{time.Millisecond}, 10)
+				c.RetryPoll = 10 * time.Millisecond
+			},
+		})
+	})
+	return l
+}
+
+func (l *ledger) handleWithFaults(ctx context.Context, tx pgx.Tx, c command) error {
+	err := l.handle(ctx, tx, c)
+	var dayPasses bool
+	l.gateway.with(c.Order, func(a *account) {
+		dayPasses = a.dayPasses && errors.Is(err, errTimeout)
+		if err == nil && a.take(rollback) {
+			err = errors.New(string(rollback))
+		}
+	})
+	if dayPasses {
+		l.expireKeys(c.Order)
+	}
+	return err
+}
+
+func (l *ledger) expireKeys(order string) {
+	l.gateway.with(order, func(a *account) { clear(a.byKey) })
+	_, err := l.db.Exec(l.t.Context(), `update ackafter.steps
+		set started_at = started_at - interval '25 hours', busy_until = busy_until - interval '25 hours'
+		where starts_with(scope_id, $1)`, order+"/")
+	assert.NoError(l.t, err)
+}
+
+func (l *ledger) place(order string) *history {
+	l.db.MustExec(l.t, `insert into orders values ($1, 'open')`, order)
+	return &history{order: order, state: "open"}
+}
+
+// begin writes the commands of an action, as one request for each would.
+func (l *ledger) begin(h *history, a action, under conditions) {
+	l.gateway.with(h.order, func(account *account) { account.conditions = under })
+	if a.prepare != nil {
+		l.gateway.with(h.order, a.prepare)
+	}
+	var events []outbox.Event
+	for i, c := range h.apply(a, under) {
+		if c.Kind == "refund" {
+			l.db.MustExec(l.t, `insert into refunds values ($1, $2, $3) on conflict do nothing`, c.Refund, c.Order, c.Cents)
+		}
+		body, err := json.Marshal(c)
+		require.NoError(l.t, err)
+		id := l.commandID(c, fmt.Sprintf("%s/request-%d-%d", h.order, len(h.log), i))
+		events = append(events, outbox.Event{ID: id, Destination: "billing", Topic: "billing", Key: h.order, Body: body})
+		l.sent[id] = true
+	}
+	if under.fault == redelivery {
+		events = append(events, events...)
+	}
+	ctx := l.t.Context()
+	for _, e := range events {
+		require.NoError(l.t, pgx.BeginFunc(ctx, l.db.Pool, func(tx pgx.Tx) error { return outbox.Write(ctx, tx, e) }))
+	}
+}
+
+// finish returns once every command has been handled.
+func (l *ledger) finish() {
+	poll.Equal(l.t, "the handled and the waiting commands", fmt.Sprint(len(l.sent), " 0"), func() (progress string) {
+		l.resolveUncertainSteps()
+		require.NoError(l.t, l.db.QueryRow(l.t.Context(), `select concat_ws(' ',
+			(select count(*) from ackafter.processed_messages),
+			(select count(*) from ackafter.outbox),
+			(select string_agg(concat(message_id, ': ', error), '; ') from ackafter.failed_messages))`).Scan(&progress))
+		return progress
+	})
+}
+
+// resolveUncertainSteps follows "An uncertain step".
+func (l *ledger) resolveUncertainSteps() {
+	ctx := l.t.Context()
+	rows, _ := l.db.Query(ctx, `select s.scope_id, s.step, s.call_key::text
+		from ackafter.steps s join ackafter.failed_messages f on f.message_id = s.scope_id
+		where s.state in ('started', 'undoing') and f.next_attempt_at is null and strpos(f.error, $1) > 0`, steps.ErrUncertain.Error())
+	uncertain, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Message, Name, Key string }])
+	require.NoError(l.t, err)
+	for _, step := range uncertain {
+		order, _, _ := strings.Cut(step.Message, "/")
+		effect, found := l.gateway.find(order, func(e *entry) bool { return e.key == step.Key })
+		var result json.RawMessage
+		if found && !l.gateway.isUndone(order, effect.id) {
+			result = fmt.Appendf(nil, "%q", effect.id)
+		}
+		require.NoError(l.t, steps.Resolve(ctx, l.store.Of("billing", step.Message), step.Name, result))
+		l.resolved++
+		failed, err := failures.New(l.db.Pool, failures.Config{})
+		require.NoError(l.t, err)
+		_, err = failed.RetryAll(ctx, failures.Filter{Subscriber: "billing", IDs: []string{step.Message}}, failures.RetryOptions{})
+		require.NoError(l.t, err)
+	}
+}
+
+// audit describes each order for which the customer, the provider and the books disagree.
+func (l *ledger) audit(histories ...*history) error {
+	var errs []error
+	for _, h := range histories {
+		var status string
+		var booked balance
+		row := l.db.QueryRow(l.t.Context(), `select status, cents, shipments from books where id = $1`, h.order)
+		require.NoError(l.t, row.Scan(&status, &booked.Cents, &booked.Shipments))
+		actual := l.gateway.balance(h.order)
+		if actual != h.want || booked != h.want || status != h.status() {
+			errs = append(errs, fmt.Errorf("%s should be %s with %+v, but the provider has %+v, and the books %s with %+v, after:\n\t%s",
+				h.order, h.status(), h.want, actual, status, booked, strings.Join(h.log, "\n\t")))
+		}
+	}
+	return errors.Join(errs...)
+}
