@@ -5,8 +5,9 @@
 //
 // The cases of a contest run in separate processes and take short turns; see package turns. A contest
 // counts only if the database passes an audit. With -write, its results replace the earlier ones in
-// bench/results.json, and in the manual's tables and charts, as soon as it ends. A contest that fails
-// does not stop the others. With -redraw, the program measures nothing, and only updates the manual.
+// bench/results.json, and in the manual's tables and charts, as soon as it ends. That needs a checkout
+// without uncommitted code. A contest that fails does not stop the others. With -redraw, the program
+// measures nothing, and only updates the manual.
 package main
 
 import (
@@ -90,12 +91,19 @@ func parentMain(ctx context.Context, args []string) error {
 	if len(heats) == 0 {
 		return errors.New("no contest has that combination of cases and brokers")
 	}
+	var commit string
+	if o.write {
+		commit, err = cleanCommit(ctx, ".")
+		if err != nil {
+			return fmt.Errorf("-write needs a commit that others can check out (make bench BENCH_FLAGS= only measures): %w", err)
+		}
+	}
 	db, err := openDatabase(ctx)
 	if err != nil {
 		return err
 	}
 	defer db.close()
-	setup, err := describeSetup(ctx, db, heats)
+	setup, err := describeSetup(ctx, db, heats, commit)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -20,10 +19,10 @@ type setup struct {
 	Versions []string `json:"versions"`
 }
 
-func describeSetup(ctx context.Context, db *database, heats []heat) (setup, error) {
+func describeSetup(ctx context.Context, db *database, heats []heat, commit string) (setup, error) {
 	s := setup{
 		Date:    time.Now().Format(time.DateOnly),
-		Commit:  commit(ctx),
+		Commit:  commit,
 		Machine: fmt.Sprintf("%d cores (%s)", runtime.NumCPU(), processor()),
 	}
 	var postgres string
@@ -49,19 +48,6 @@ func describeSetup(ctx context.Context, db *database, heats []heat) (setup, erro
 	}
 	s.Versions = append(s.Versions, libraries()...)
 	return s, nil
-}
-
-// commit returns the checkout's commit, marked as dirty if Go code differs from it.
-func commit(ctx context.Context) string {
-	output, err := exec.CommandContext(ctx, "git", "rev-parse", "--short", "HEAD").Output()
-	if err != nil {
-		return "unknown" // not a Git checkout
-	}
-	hash := strings.TrimSpace(string(output))
-	if exec.CommandContext(ctx, "git", "diff", "--quiet", "HEAD", "--", ":/*.go").Run() != nil {
-		return hash + "-dirty"
-	}
-	return hash
 }
 
 // processor returns the CPU model from /proc.
