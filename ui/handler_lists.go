@@ -3,7 +3,6 @@ package ui
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"strconv"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/status"
-	"github.com/ackafter/ackafter/migrations"
 )
 
 // pageSize is the number of messages on a page of a list.
@@ -21,6 +19,7 @@ const pageSize = 50
 type groupTotals struct {
 	Groups            []failures.Group
 	Causes            []cause        // the groups to show
+	GroupsErr         error          // why the first page has no Causes
 	Status            *status.Status // set on the first page
 	StatusErr         error          // why Status is nil there
 	Capped            bool           // Groups and the totals may be incomplete
@@ -44,22 +43,45 @@ func totalsOf(groups []failures.Group) groupTotals {
 }
 
 func (h *Handler) groups(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
-	groups, err := h.store.Groups(r.Context(), f)
+	read := h.readGroups
+	if showsStatus(r) {
+		read = h.readGroupsAndStatus
+	}
+	o, err := read(r.Context(), f)
 	if err != nil {
 		return err
 	}
-	o := totalsOf(groups)
-	o.Causes, err = h.causes(r.Context(), f, o.Groups)
-	if err != nil {
-		return err
-	}
-	p := page{Template: "groups", Title: "Failed messages", Tab: "failed"}
-	if link("", r.URL.Query()) == "" {
-		o.Status, o.StatusErr = status.Read(r.Context(), h.pool, h.cfg.Schema)
+	p := page{Template: "groups", Title: "Failed messages", Tab: "failed", Data: o}
+	if showsStatus(r) {
 		p.Level = levelOf(o.Status)
 	}
-	p.Data = o
 	return h.render(w, r, p)
+}
+
+// readGroupsAndStatus reads the two parts of the first page. Either is shown if the other is too slow.
+func (h *Handler) readGroupsAndStatus(ctx context.Context, f failures.Filter) (groupTotals, error) {
+	o, err := readPart(ctx, "failures groups", func(ctx context.Context) (groupTotals, error) { return h.readGroups(ctx, f) })
+	if err != nil && !isTooSlow(err) {
+		return o, err
+	}
+	o.GroupsErr = err
+	o.Status, o.StatusErr = readPart(ctx, "status", func(ctx context.Context) (*status.Status, error) {
+		return status.Read(ctx, h.pool, h.cfg.Schema)
+	})
+	if o.GroupsErr != nil && o.StatusErr != nil {
+		return o, o.GroupsErr
+	}
+	return o, nil
+}
+
+func (h *Handler) readGroups(ctx context.Context, f failures.Filter) (groupTotals, error) {
+	groups, err := h.store.Groups(ctx, f)
+	if err != nil {
+		return groupTotals{}, err
+	}
+	o := totalsOf(groups)
+	o.Causes, err = h.causes(ctx, f, groups)
+	return o, err
 }
 
 // cause is a row of the table of errors.
@@ -137,29 +159,4 @@ func (h *Handler) history(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return h.render(w, r, page{Template: "history", Title: "History", Tab: "history", Data: actions})
-}
-
-// reports returns a route that shows one table per reporter. If one fails, the others are still shown,
-// since a role often has privileges only for the features in use.
-func (h *Handler) reports(title string, reporters ...operator.Reporter) route {
-	type section struct {
-		operator.Report
-		Err *httpError
-	}
-	return route{get: func(w http.ResponseWriter, r *http.Request) error {
-		p := page{Template: "reports", Title: title, Tab: title}
-		sections := make([]section, len(reporters))
-		for i, read := range reporters {
-			var err error
-			sections[i].Report, err = read(r.Context(), h.pool, h.cfg.Schema)
-			if err != nil {
-				sections[i].Err = toHTTPError(err)
-				if i == 0 || !errors.Is(err, migrations.ErrOutdated) { // later sections are optional features
-					p.Status = sections[i].Err.Status
-				}
-			}
-		}
-		p.Data = sections
-		return h.render(w, r, p)
-	}}
 }
