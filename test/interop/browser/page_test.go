@@ -28,6 +28,7 @@ func TestInChromium(t *testing.T) {
 	t.Run("the overview survives a restart of its server", func(t *testing.T) { restart(t, newTab(t, page)) })
 	t.Run("the first page refreshes around a filter that is being typed", func(t *testing.T) { typing(t, newTab(t, page)) })
 	t.Run("the tables of the overview fit their cards", func(t *testing.T) { wideTables(t, newTab(t, page)) })
+	t.Run("periodic jobs have compact rows", func(t *testing.T) { jobsTable(t, newTab(t, page)) })
 	page.MustSetViewport(390, 800, 1, false)
 	t.Run("markup stays text, and fits a phone", func(t *testing.T) { markup(t, newTab(t, page)) })
 }

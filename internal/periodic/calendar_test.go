@@ -1,0 +1,92 @@
+package periodic
+
+import (
+	"slices"
+	"testing"
+	"time"
+	_ "time/tzdata"
+
+	"github.com/stretchr/testify/require"
+)
+
+// handWritten returns calendars that are wrong when the clocks go forward.
+func handWritten(t *testing.T) map[string]Calendar {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	require.NoError(t, err)
+	newYork, err := time.LoadLocation("America/New_York")
+	require.NoError(t, err)
+	return map[string]Calendar{
+		"daily": func(t time.Time) time.Time {
+			t = t.In(berlin)
+			today := time.Date(t.Year(), t.Month(), t.Day(), 2, 30, 0, 0, berlin)
+			if today.After(t) {
+				return today
+			}
+			return today.AddDate(0, 0, 1)
+		},
+		"hourly": func(t time.Time) time.Time {
+			t = t.In(newYork)
+			return time.Date(t.Year(), t.Month(), t.Day(), t.Hour()+1, 0, 0, 0, newYork)
+		},
+	}
+}
+
+func TestClockChangeIsReportedButNeverRejected(t *testing.T) {
+	t.Parallel()
+	end := midnight.AddDate(1, 0, 0)
+	for name, c := range handWritten(t) {
+		for now := midnight; now.Before(end); now = now.Add(time.Hour) {
+			require.NoError(t, c.Check(now), "%s at %v", name, now)
+		}
+		for now := midnight; now.Before(end); now = now.Add(10 * day) {
+			argument, found := c.findFault(t.Context(), now)
+			require.True(t, found, "%s at %v", name, now)
+			require.Equal(t, time.March, argument.Month())
+		}
+	}
+}
+
+func TestCalendarNeedNotKnowThePast(t *testing.T) {
+	t.Parallel()
+	first := midnight.Add(-30 * day)
+	hourByYear := map[int][]time.Duration{2027: {6 * time.Hour}}
+	for name, c := range map[string]Calendar{
+		"counts from a first day": func(t time.Time) time.Time { return first.Add(t.Sub(first).Truncate(14*day) + 14*day) },
+		"panics in other years":   func(t time.Time) time.Time { return job(day, hourByYear[t.Year()][0]).Next(t) },
+	} {
+		require.NoError(t, c.Check(midnight), name)
+		_, found := c.findFault(t.Context(), midnight)
+		require.False(t, found, name)
+	}
+}
+
+func TestSearchForAFaultIsBounded(t *testing.T) {
+	t.Parallel()
+	for interval, limit := range map[time.Duration]int{time.Second: 20_000, day: 800} {
+		var calls int
+		c := Calendar(func(t time.Time) time.Time {
+			calls++
+			return t.Truncate(interval).Add(interval)
+		})
+		_, found := c.findFault(t.Context(), midnight)
+		require.False(t, found)
+		require.Less(t, calls, limit)
+	}
+}
+
+func TestCalendarIsRareWithAtMostTwoTicksADay(t *testing.T) {
+	t.Parallel()
+	for _, hours := range [][]int{{6}, {0, 12}, {9, 10}, {9, 13, 17}, {0, 8, 16}, {9, 10, 11, 12, 13, 14}} {
+		onWeekdays := Calendar(func(t time.Time) time.Time {
+			for {
+				t = t.Truncate(time.Hour).Add(time.Hour)
+				if slices.Contains(hours, t.Hour()) && t.Weekday() != time.Saturday && t.Weekday() != time.Sunday {
+					return t
+				}
+			}
+		})
+		for tick := onWeekdays(midnight); tick.Sub(midnight) < 7*day; tick = onWeekdays(tick) {
+			require.Equal(t, len(hours) <= 2, onWeekdays.isRare(tick), "%v from %v", hours, tick)
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package otel_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.opentelemetry.io/otel/attribute"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/otel"
+)
+
+func TestOnlyAKnownSuccessOfAJobIsReported(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.MustExec(t, `insert into %s.periodic_jobs values ('jobs', 'invoices', now(), '1 h'), ('jobs', 'new', now(), '1 h');
+insert into %s.processed_messages (subscriber_id, message_id) values ('jobs', 'invoices-2025-01-13T06:00:00Z')`)
+	reader := sdkmetric.NewManualReader()
+	watch, err := otel.WatchStatus(sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)), db.Pool, otel.TablesConfig{Schema: db.Schema})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, watch.Unregister()) }()
+
+	var points []metricdata.DataPoint[float64]
+	poll.Until(t, "the status has been read", func() bool {
+		var collected metricdata.ResourceMetrics
+		require.NoError(t, reader.Collect(t.Context(), &collected))
+		for _, scope := range collected.ScopeMetrics {
+			for _, m := range scope.Metrics {
+				if m.Name == "ackafter.periodic.last_success.timestamp" {
+					points = m.Data.(metricdata.Gauge[float64]).DataPoints
+				}
+			}
+		}
+		return len(points) > 0
+	})
+	require.Len(t, points, 1)
+	require.Contains(t, points[0].Attributes.ToSlice(), attribute.String("ackafter.job", "invoices"))
+	require.EqualValues(t, time.Date(2025, 1, 13, 6, 0, 0, 0, time.UTC).Unix(), points[0].Value)
+}
