@@ -1,6 +1,7 @@
 // Requests sends payments to a server through a proxy that drops every third response. Clients send each
 // request twice concurrently, and both clients and server are killed. An audit then checks the balances.
-// Without DATABASE_URL the example starts its own PostgreSQL. The code to copy is in server.go.
+// Without DATABASE_URL the example starts its own PostgreSQL.
+// It is a drill: for your own service, start from docs/requests.md.
 //
 //	go run ./examples/requests
 //	go run ./examples/requests -wrong answer-later

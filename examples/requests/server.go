@@ -52,24 +52,33 @@ func (s *server) serve(wrong string) (err error) {
 	return (&http.Server{Handler: mux, ReadTimeout: 30 * time.Second}).Serve(listener)
 }
 
+var (
+	errNoAmount  = errors.New("the body must be JSON with a positive amount")
+	errNoAccount = errors.New("the account does not exist")
+)
+
 // book is not idempotent: every committed call is a payment.
 func (s *server) book(tx pgx.Tx, r *http.Request) (answer string, err error) {
 	var payment struct{ Order, Amount int }
-	if err := json.NewDecoder(r.Body).Decode(&payment); err != nil {
-		return "", err
-	}
-	if payment.Amount == 0 { // a missing or misspelled field decodes as zero
-		return "", errors.New("the payment has no amount")
+	if err := json.NewDecoder(r.Body).Decode(&payment); err != nil || payment.Amount <= 0 {
+		return "", errNoAmount
 	}
 	var id int
-	err = tx.QueryRow(r.Context(), `with debit as (update accounts set balance = balance - $3 where name = $2)
-		insert into payments (order_id, account, amount) values ($1, $2, $3) returning id`,
+	err = tx.QueryRow(r.Context(), `with debit as (update accounts set balance = balance - $3 where name = $2 returning name)
+		insert into payments (order_id, account, amount) select $1, name, $3 from debit returning id`,
 		payment.Order, accountOf(r), payment.Amount).Scan(&id)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return "", errNoAccount
+	}
 	s.crashPoint(inHandler)
 	return fmt.Sprintf("payment %d: %s paid %d", id, accountOf(r), payment.Amount), err
 }
 
 func respond(w http.ResponseWriter, answer string, err error) {
+	if errors.Is(err, errNoAmount) || errors.Is(err, errNoAccount) {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
 	if err != nil {
 		http.Error(w, "the payment has failed", http.StatusInternalServerError) // this status rolls back
 		return

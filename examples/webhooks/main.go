@@ -1,6 +1,7 @@
 // Webhooks shows that a webhook takes effect once. A provider on loopback delivers each event up
 // to five times, out of order and among forgeries, while receiver and worker are killed with
-// SIGKILL. Then the ledger is audited. The part that you would write is in service.go.
+// SIGKILL. Then the ledger is audited.
+// It is a drill: for your own service, start from docs/requests.md#receiving-webhooks.
 //
 //	go run ./examples/webhooks [-events 2000] [-kills 20]
 //

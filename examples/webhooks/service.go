@@ -23,7 +23,7 @@ type payment struct {
 	Amount int `json:"amount"`
 }
 
-// service is the application code. Receiver and worker are separate processes here so that each can
+// service is the code under test. Receiver and worker are separate processes here so that each can
 // be killed; one process can do both.
 func service(ctx context.Context, role string) error {
 	pool, err := pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
@@ -61,6 +61,7 @@ func work(ctx context.Context, pool *pgxpool.Pool, schema string, hooks *webhook
 	if err != nil {
 		return err
 	}
+	// The ledger only adds rows, so it needs no KeepOrder.
 	runner, err := consumer.New(consumer.Config[pgx.Tx]{
 		Subscriber: "ledger",
 		Source:     hooks,
