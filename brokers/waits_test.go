@@ -1,7 +1,9 @@
 package brokers
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -26,4 +28,20 @@ func TestWaits(t *testing.T) {
 	w.Lasted(time.Second)
 	grow()
 	require.GreaterOrEqual(t, NewWaits(consumer.Backoff{}).Next(), 50*time.Millisecond, "zero is no busy loop")
+}
+
+func TestWaitEndsAfterItsDelayOrWithItsContext(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := NewWaits(consumer.Backoff{Min: time.Minute, Max: time.Minute})
+		start := time.Now()
+		w.Wait(t.Context())
+		require.WithinRange(t, time.Now(), start.Add(30*time.Second), start.Add(time.Minute))
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		start = time.Now()
+		w.Wait(ctx)
+		require.Equal(t, time.Second, time.Since(start))
+	})
 }

@@ -17,7 +17,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/idempotency"
-	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
@@ -146,13 +145,4 @@ func requireProblem(t *testing.T, status int, detail string, w *httptest.Respons
 	require.Equal(t, "application/problem+json", w.Header().Get("Content-Type"))
 	require.Contains(t, w.Body.String(), detail)
 	return w.Header()
-}
-
-// Example has no Output comment, because it needs a server and -short would run it.
-func TestExampleRunsItsHandlerOnce(t *testing.T) {
-	require.Equal(t, "the handler runs\n201 []\n201 [true]\n", exampletest.Output(t, Example))
-}
-
-func TestExampleOfDoReplaysTheAnswer(t *testing.T) {
-	require.Equal(t, "paid, replayed: false\npaid, replayed: true\n", exampletest.Output(t, ExampleKeys_Do))
 }

@@ -1,13 +1,21 @@
 package retention_test
 
 import (
+	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/migrations"
 )
 
 func TestExamplesRun(t *testing.T) {
-	require.Contains(t, exampletest.Output(t, ExampleCleaner_DryRun), "processed_messages: 0 rows\n")
+	migrate := func() {
+		pool := pgtest.Pool(t, os.Getenv("DATABASE_URL"))
+		defer pool.Close()
+		require.NoError(t, migrations.Apply(t.Context(), pool, migrations.Config{}))
+	}
+	require.Contains(t, exampletest.Output(t, migrate, ExampleCleaner_DryRun), "processed_messages: 0 rows\n")
 }

@@ -19,7 +19,7 @@ func TestREADMEQuotesCompiledCode(t *testing.T) {
 		return string(text)
 	}
 	oneLine := func(code string) string { return strings.Join(strings.Fields(code), " ") }
-	compiled := oneLine(read("example_test.go") + read("partition_test.go"))
+	compiled := oneLine(read("example_test.go") + read("partition_test.go") + read("readme_excerpts_test.go"))
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read("README.md"), -1)
 	require.NotEmpty(t, blocks)
 	for _, block := range blocks {

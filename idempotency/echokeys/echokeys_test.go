@@ -25,7 +25,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestDocumentedDiff(t *testing.T) {
-	exampletest.RequireDiffSides(t, "README.md", "Idempotency keys in echo", "before_test.go", "example_test.go")
+	exampletest.RequireDiffSides(t, "README.md", "Idempotency keys in echo", "before_test.go", "after_test.go")
 }
 
 // Guarantee: R4.

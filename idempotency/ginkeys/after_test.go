@@ -1,0 +1,31 @@
+package ginkeys_test
+
+import (
+	"net/http"
+
+	"github.com/gin-gonic/gin"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/idempotency"
+	"github.com/ackafter/ackafter/idempotency/ginkeys"
+)
+
+const insertPayment = `insert into payments (payee) values ($1)`
+
+// AddRoutes is the program of README.md, with idempotency keys.
+func AddRoutes(router *gin.Engine, pool *pgxpool.Pool) error {
+	keys, err := idempotency.New(pool, idempotency.Config{
+		Tenant: func(r *http.Request) string { return ginkeys.Context(r).GetString("user") },
+	})
+	if err != nil {
+		return err
+	}
+	router.POST("/pay/:to", ginkeys.Middleware(keys, "pay"), func(c *gin.Context) {
+		ctx := c.Request.Context()
+		_, err := idempotency.FromContext(ctx).Tx.Exec(ctx, insertPayment, c.Param("to"))
+		if err != nil {
+			_ = c.Error(err)
+		}
+	})
+	return nil
+}
