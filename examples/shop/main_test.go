@@ -136,7 +136,7 @@ func survivesKills(t *testing.T, cfg config, kills int) {
 		t.Logf("%v; %d of %d kills interrupted an order", result, interrupted, kills)
 		require.Equal(t, fmt.Sprintf("audit: orders=%[1]d charges=%[1]d lost=0 doubled=0 balanced=yes", kills*perRound), result.String())
 		require.Greater(t, interrupted, kills/3)
-		require.Equal(t, 3*kills*perRound, count("timeline, json_array_elements(entries) e where kind = 'message' and e ->> 'outcome' is null"),
+		require.Equal(t, 3*kills*perRound, count("timeline, json_array_elements(entries) e where kind = 'message' and name <> 'shop-jobs' and e ->> 'outcome' is null"),
 			"the timeline commits with the effect")
 
 		_, err = d.pool.Exec(ctx, "insert into ledger values ('E-1', 'cash', 1); delete from shipments where order_id = 'E-2'")
