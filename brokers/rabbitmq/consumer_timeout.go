@@ -1,29 +1,26 @@
 package rabbitmq
 
 import (
-	"context"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
-
-	"github.com/ackafter/ackafter/internal/sourcelink"
 )
 
 // orderedConsumerTimeout replaces the broker's consumer timeout where that would reorder keys. It
 // is meant to outlast any pause or outage.
 const orderedConsumerTimeout = 30 * 24 * time.Hour
 
-// keepsOrder reports whether the consumer relies on the order of its keys. ctx is the context of
-// Run. The runner's keys alone do not show that, because an app sets them for every consumer.
-func (s *Source) keepsOrder(ctx context.Context) bool {
-	return s.config.Key != nil || (sourcelink.RunnerSetsKeys(ctx) && !s.unordered.Load())
+// keepsOrder reports whether the consumer relies on the order of its keys. The runner's keys alone
+// do not show that, because an app sets them for every consumer.
+func (s *Source) keepsOrder(runnerSetsKeys bool) bool {
+	return s.config.Key != nil || (runnerSetsKeys && !s.unordered.Load())
 }
 
 // needsLongTimeout reports whether a consumer that keeps order must ask for orderedConsumerTimeout.
 // It does not if the user has chosen a timeout, or if the queue is known to have none.
-func (l *connection) needsLongTimeout(c Config) bool {
-	chosen := c.ConsumerArguments[amqp.ConsumerTimeoutArg] != nil || l.declared[amqp.ConsumerTimeoutArg] != nil
-	return l.version().timeoutReorders() && !chosen && l.declared[amqp.QueueTypeArg] != amqp.QueueTypeClassic
+func needsLongTimeout(c Config, declared amqp.Table, v version) bool {
+	chosen := c.ConsumerArguments[amqp.ConsumerTimeoutArg] != nil || declared[amqp.ConsumerTimeoutArg] != nil
+	return v.timeoutReorders() && !chosen && declared[amqp.QueueTypeArg] != amqp.QueueTypeClassic
 }
 
 // subscribeWithLongTimeout subscribes with orderedConsumerTimeout, or without it if the queue rejects
