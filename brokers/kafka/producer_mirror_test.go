@@ -18,16 +18,16 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
-// relabeledConn replaces the cluster ID in the broker's responses once switched is set.
+// relabeledConn replaces an ID in the broker's responses once switched is set.
 type relabeledConn struct {
 	net.Conn
-	cluster  []byte
+	id       []byte
 	switched *atomic.Bool
 }
 
 func (c relabeledConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if at := bytes.Index(b[:n], c.cluster); at >= 0 && c.switched.Load() {
+	if at := bytes.Index(b[:n], c.id); at >= 0 && c.switched.Load() {
 		copy(b[at:], "mirror")
 	}
 	return n, err
@@ -37,6 +37,16 @@ func (c relabeledConn) Read(b []byte) (int, error) {
 // another producer. One broker stands for both clusters.
 func TestProducerIDIsNotUsedInAnotherCluster(t *testing.T) {
 	t.Parallel()
+	testProducerIDAfterChange(t, func(topic wire.Topic) []byte { return []byte(topic.Cluster) })
+}
+
+// A rebuilt cluster can keep its ID, but its topics get new ones.
+func TestProducerIDIsNotUsedInARebuiltCluster(t *testing.T) {
+	t.Parallel()
+	testProducerIDAfterChange(t, func(topic wire.Topic) []byte { return topic.ID[:] })
+}
+
+func testProducerIDAfterChange(t *testing.T, changedID func(wire.Topic) []byte) {
 	topic := kafkatest.New(t, kafkatest.Brokers(t), 1)
 	other := wire.NewClient(topic.Brokers, wire.Dialer{ClientID: "other", Timeout: time.Minute}, time.Minute)
 	defer other.Close()
@@ -48,7 +58,7 @@ func TestProducerIDIsNotUsedInAnotherCluster(t *testing.T) {
 	p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: topic.Brokers,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, address)
-			conn = relabeledConn{conn, []byte(described[0].Cluster), &switched}
+			conn = relabeledConn{conn, changedID(described[0]), &switched}
 			return interceptor{conn, &intercepted, func(b []byte) { request = b }}, err
 		}})
 	require.NoError(t, err)
@@ -66,7 +76,7 @@ func TestProducerIDIsNotUsedInAnotherCluster(t *testing.T) {
 	require.NoError(t, other.Produce(t.Context(), leader, topic.Name, 0, batch, time.Minute))
 
 	switched.Store(true)
-	require.NotNil(t, publish(topic.Name+"-missing", "loads the metadata"))
+	require.NoError(t, kafka.LoadMetadata(t.Context(), p, topic.Name))
 	require.Nil(t, publish(topic.Name, "switched"))
 	require.Nil(t, publish(topic.Name, "last"))
 	kafkatest.Start(t, topic.Config()).Want("first", "intercept", "foreign", "switched")

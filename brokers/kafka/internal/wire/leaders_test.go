@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,4 +26,18 @@ func TestOlderLeaderEpochIsIgnored(t *testing.T) {
 		require.EqualValues(t, 1, load(1, 1, 5), "no broker confirms the higher epoch")
 		require.EqualValues(t, 3, load(2, 3, 0), "the topic was recreated")
 	})
+}
+
+// A new producer ID after a failed request would let the broker store a resent batch twice.
+func TestOriginIgnoresMetadataWithoutATopicID(t *testing.T) {
+	t.Parallel()
+	c := NewClient(nil, Dialer{}, time.Second)
+	load := func(id TopicID, err error) Origin {
+		c.leaders.set(Topic{Name: "t", ID: id, Err: err}, []kmsg.MetadataResponseTopicPartition{{}})
+		return c.Origin("t")
+	}
+	origin := load(TopicID{1}, nil)
+	require.Equal(t, origin, load(TopicID{}, io.EOF))
+	require.Equal(t, origin, load(TopicID{}, nil))
+	require.NotEqual(t, origin, load(TopicID{2}, nil))
 }
