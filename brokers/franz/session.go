@@ -115,7 +115,7 @@ func (s *session) distribute(id partitionID, topicID string, fetched kgo.FetchPa
 		s.groupFailed(err)
 	case p == nil: // revoked
 		s.health.record(err)
-	case errors.Is(err, kerr.UnknownTopicID), topicID != "" && p.start.TopicID != "" && topicID != p.start.TopicID:
+	case errors.Is(err, kerr.UnknownTopicID), topicID != "" && p.start.Metadata.TopicID != "" && topicID != p.start.Metadata.TopicID:
 		s.end(fmt.Errorf("the topic %q was deleted or recreated, or this is another cluster: %w", id.topic, errRejoin))
 	case errors.Is(err, kerr.OffsetOutOfRange), errors.As(err, new(*kgo.ErrDataLoss)) && s.settings.failsOnLoss():
 		p.buffer.fail(outOfRange(id, err))
@@ -228,8 +228,6 @@ func (s *session) lagLoop(ctx context.Context) {
 }
 
 func (s *session) updateLag(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	var paused []partitionID
 	for topic, numbers := range s.client.PauseFetchPartitions(nil) { // nil pauses nothing more
 		for _, number := range numbers {

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -41,6 +44,7 @@ type KafkaListener struct {
 type Kafka struct {
 	instance *instance
 	config   KafkaConfig
+	renewals atomic.Uint32 // of the cluster ID
 }
 
 // StartKafka starts a server in dir and waits until consumer groups are available. It reuses
@@ -77,6 +81,20 @@ func (k *Kafka) Stop(ctx context.Context) error { return k.instance.stop(ctx, fa
 // Kill sends SIGKILL to the server. Acknowledged records survive in the page cache.
 func (k *Kafka) Kill(ctx context.Context) error { return k.instance.stop(ctx, true) }
 
+// Rebuild kills the server, and starts an empty one at the same address.
+func (k *Kafka) Rebuild(ctx context.Context, newClusterID bool) error {
+	if err := k.Kill(ctx); err != nil {
+		return err
+	}
+	if err := os.Remove(k.formattedFile()); err != nil {
+		return fmt.Errorf("mark the Kafka storage as unformatted: %w", err)
+	}
+	if newClusterID {
+		k.renewals.Add(1)
+	}
+	return k.Start(ctx)
+}
+
 // Close stops the server and deletes its data. Its log remains in dir.
 func (k *Kafka) Close() error { return k.instance.close(context.Background()) }
 
@@ -101,6 +119,19 @@ func (k *Kafka) attempt(ctx context.Context) error {
 		return err
 	}
 	return i.awaitReady(ctx, func(ctx context.Context) error { return pingGroups(ctx, i.url) })
+}
+
+// KafkaConsumerGroups returns a command that runs kafka-consumer-groups. The first call downloads that tool.
+func KafkaConsumerGroups(ctx context.Context, args ...string) (*exec.Cmd, error) {
+	java, err := Binary("java")
+	if err != nil {
+		return nil, err
+	}
+	jars, err := Jars(ctx, "kafka-tools-"+KafkaVersion(), Artifact{"org.apache.kafka", "kafka-tools", KafkaVersion()})
+	if err != nil {
+		return nil, err
+	}
+	return exec.CommandContext(ctx, java, javaArguments(jars, "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", args...)...), nil
 }
 
 // PingKafka requests cluster metadata from brokers, a comma-separated list of host:port.

@@ -20,7 +20,7 @@ import (
 // share it. Kafka expects 16 bytes in base64.
 func (k *Kafka) clusterID() string {
 	controllers := cmp.Or(k.config.Settings["controller.quorum.voters"], loopback(k.instance.port(controllerPort)))
-	return fmt.Sprintf("ackafter%08xAAAAAA", crc32.ChecksumIEEE([]byte(controllers)))
+	return fmt.Sprintf("ackafter%08xAAAAAA", crc32.ChecksumIEEE([]byte(controllers))+k.renewals.Load())
 }
 
 // javaArguments tunes the JVM for low memory use and fast startup.
@@ -33,6 +33,8 @@ func javaArguments(jars, class string, args ...string) []string {
 
 func (k *Kafka) propertiesFile() string { return filepath.Join(k.instance.data, "server.properties") }
 
+func (k *Kafka) formattedFile() string { return filepath.Join(k.instance.data, "formatted") }
+
 // writeFiles writes the configuration, and formats the storage the first time.
 func (k *Kafka) writeFiles(ctx context.Context, java, jars string) error {
 	if err := os.MkdirAll(k.instance.data, 0o700); err != nil {
@@ -42,7 +44,7 @@ func (k *Kafka) writeFiles(ctx context.Context, java, jars string) error {
 		return fmt.Errorf("configure Kafka: %w", err)
 	}
 	logs := filepath.Join(k.instance.data, "logs")
-	formatted := filepath.Join(k.instance.data, "formatted")
+	formatted := k.formattedFile()
 	if _, err := os.Stat(formatted); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
