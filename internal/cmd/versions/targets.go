@@ -29,7 +29,7 @@ type target struct {
 }
 
 func targets() []target {
-	database := append(databasePackages(), "consumer/consumertest")
+	database := append(databasePackages(), "consumer/consumertest", "test/size")
 	return []target{
 		{"postgresql-13", conda("postgresql=13"), startPostgreSQL, database, ""},
 		{"postgresql-18", conda("postgresql=18"), startPostgreSQL, database, ""},
