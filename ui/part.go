@@ -10,7 +10,7 @@ import (
 
 // tooSlowError is shown in place of a part of a page.
 type tooSlowError struct {
-	command string // of the CLI, which has no timeout of its own
+	command string // of the CLI
 	cause   error
 }
 
