@@ -2,7 +2,7 @@
 //
 // The contenders take short turns. In each round, every contender has one turn, in random order, so all
 // of them meet nearly the same disk and CPU. Each round gives one ratio between two contenders, and the
-// spread of those ratios gives a confidence interval. docs/scaling.md describes the method for users.
+// spread of those ratios gives a confidence interval. bench/README.md describes the method for users.
 package turns
 
 import (
