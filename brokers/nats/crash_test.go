@@ -51,7 +51,8 @@ func TestKilledWorkersAndServersLoseNothing(t *testing.T) {
 	natsServer := startServerProcess(t, address.Port(), dir)
 	b := connect(t, address.String())
 	b.setStream(jetstream.StreamConfig{})
-	b.setConsumer(jetstream.ConsumerConfig{AckWait: 250 * time.Millisecond})
+	// A server with the race detector must keep up with the renewals of these leases, also on a busy machine.
+	b.setConsumer(jetstream.ConsumerConfig{AckWait: time.Second})
 	b.send(0, messages)
 
 	for range kills {
