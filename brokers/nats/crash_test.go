@@ -51,7 +51,8 @@ func TestKilledWorkersAndServersLoseNothing(t *testing.T) {
 	natsServer := startServerProcess(t, address.Port(), dir)
 	b := connect(t, address.String())
 	b.setStream(jetstream.StreamConfig{})
-	// A server with the race detector must keep up with the renewals of these leases, also on a busy machine.
+	// The worker extends hundreds of leases four times per AckWait. If a busy server with the race detector reads fewer than
+	// that, the worker's pull requests time out behind them.
 	b.setConsumer(jetstream.ConsumerConfig{AckWait: time.Second})
 	b.send(0, messages)
 

@@ -36,7 +36,7 @@ func TestWorkerFollowsChangedSettings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := newBroker(t, change[0])
-			source := b.source(nats.Config{})
+			source := b.sourceWithLongTakeover(nats.Config{})
 			all, _ := leasetest.Receive(t, source)
 			next := skipDuplicates(t, all) // after a rejected request, the messages that the source holds come again
 			b.send(0, 5)
