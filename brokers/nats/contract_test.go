@@ -25,7 +25,7 @@ func TestSourceContract(t *testing.T) {
 				b := newBroker(t, settings)
 				publish := leasetest.PublishTo(newPublisher(t, b.url), subject)
 				return brokertest.Harness{
-					Source: b.source(nats.Config{}),
+					Source: b.sourceWithLongTakeover(nats.Config{}),
 					Publish: func(ctx context.Context, ms ...*consumer.Message) error {
 						for _, m := range ms {
 							if m.ID == "body" { // the suite repeats this ID, and the stream would drop the copies

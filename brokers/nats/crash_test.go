@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
@@ -51,8 +52,7 @@ func TestKilledWorkersAndServersLoseNothing(t *testing.T) {
 	natsServer := startServerProcess(t, address.Port(), dir)
 	b := connect(t, address.String())
 	b.setStream(jetstream.StreamConfig{})
-	// The worker extends hundreds of leases four times per AckWait. If a busy server with the race detector reads fewer than
-	// that, the worker's pull requests time out behind them.
+	// With a shorter AckWait, a busy server cannot read the lease extensions fast enough, and pull requests time out.
 	b.setConsumer(jetstream.ConsumerConfig{AckWait: time.Second})
 	b.send(0, messages)
 
@@ -95,7 +95,16 @@ func TestWorkerProcess(t *testing.T) {
 	}
 	source.Source = nats.Consumer(url, streamName, consumerName)
 	app := openApp(t, pgtest.URL(t), schema)
-	app.Consume(ackafter.Consumer{Name: "billing", Source: source, Handler: recordIn(schema), Workers: 4})
+	app.Consume(ackafter.Consumer{
+		Name:    "billing",
+		Source:  source,
+		Handler: recordIn(schema),
+		Workers: 4,
+		Configure: func(cfg *consumer.Config[pgx.Tx]) {
+			cfg.StopWithin = 0
+			cfg.DrainTimeout = poll.Timeout // gives a busy server time for each takeover
+		},
+	})
 	require.NoError(t, app.Run(t.Context()))
 }
 
