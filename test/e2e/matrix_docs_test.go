@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	matrixPage  = "../../docs/guarantees.md"
+	matrixPage  = "../../docs/rules.md"
 	matrixBegin = "<!-- begin generated: go generate ./test/e2e -->\n"
 	matrixEnd   = "<!-- end generated -->\n"
 )
