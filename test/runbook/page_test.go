@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// instruction is a numbered step of the runbook.
-type instruction struct {
-	title    string   // its words in bold
+// stage is a numbered section of the runbook.
+type stage struct {
+	title    string   // its heading, without the number
 	commands []string // its shell blocks
 }
 
@@ -23,11 +23,16 @@ func section(t *testing.T, heading string) string {
 	return sectionOf(t, "restores.md", heading)
 }
 
+func page(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../docs/" + file)
+	require.NoError(t, err)
+	return string(text)
+}
+
 func sectionOf(t *testing.T, file, heading string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/" + file)
-	require.NoError(t, err)
-	_, text, found := strings.Cut(string(page), "## "+heading+"\n")
+	_, text, found := strings.Cut(page(t, file), "## "+heading+"\n")
 	require.True(t, found, heading)
 	text, _, _ = strings.Cut(text, "\n##")
 	return text
@@ -42,12 +47,12 @@ func codeBlocks(language, text string) (blocks []string) {
 	return blocks
 }
 
-func instructions(t *testing.T) (all []instruction) {
+func stages(t *testing.T) (all []stage) {
 	t.Helper()
-	items := regexp.MustCompile(`(?m)^\d+\. \*\*`).Split(section(t, "The runbook"), -1)
-	for _, item := range items[1:] {
-		title, _, _ := strings.Cut(item, "**")
-		all = append(all, instruction{strings.TrimSuffix(title, "."), shellBlocks(item)})
+	headings := regexp.MustCompile(`(?m)^### (Stage \d+: (.*))`).FindAllStringSubmatch(page(t, "restores.md"), -1)
+	require.NotEmpty(t, headings)
+	for _, heading := range headings {
+		all = append(all, stage{title: heading[2], commands: shellBlocks(section(t, heading[1]))})
 	}
 	return all
 }

@@ -160,7 +160,7 @@ func (o *operator) resendToTemporaryQueue() {
 }
 
 func (o *operator) unblockKeys(resent string) {
-	blocks := shellBlocks(strings.ReplaceAll(section(o.t, "Blocked keys"), "billing", "queue"))
+	blocks := shellBlocks(strings.ReplaceAll(section(o.t, "Blocked messages"), "billing", "queue"))
 	require.Len(o.t, blocks, 2)
 	resume, retry, _ := strings.Cut(blocks[1], "\n")
 	times := fmt.Sprintf("STARTED=%s RESENT=%s NOW=%s\n", o.started, resent, o.now())
