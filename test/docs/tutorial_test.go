@@ -19,7 +19,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
-// The tutorial's program and its psql and ackafter commands have the results that the page describes.
+// The tutorial's installation, its program, and its psql and ackafter commands have the results that the page describes.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
 	servers.RequireProgram(t, "psql")
@@ -39,7 +39,11 @@ func TestTutorial(t *testing.T) {
 	run := func(commands string) *script {
 		return shell{t, root}.run(commands, "DATABASE_URL="+database, "PATH="+dir+":"+os.Getenv("PATH"))
 	}
-	shell{t, root}.compile(`go build -o "$DIR/billing" "$DIR/main.go"; go build -o "$DIR" ./cmd/ackafter`, "DIR="+dir)
+	goBlocks := regexp.MustCompile("(?s)```sh\n(go .*?)```").FindAllStringSubmatch(string(page), 2)
+	require.Len(t, goBlocks, 2)
+	install, createModule := goBlocks[0][1], goBlocks[1][1]
+	shell{t, root}.compile(install+`cd "$GOBIN"; `+createModule+"go mod tidy; go build", "GOBIN="+dir)
+	require.FileExists(t, filepath.Join(dir, "publish"))
 	failed := func() int { return db.Int(t, "select count(*) from ackafter.failed_messages") }
 
 	run(setUp).wait()
