@@ -3,98 +3,188 @@
 package promises
 
 import (
-	"fmt"
-	"sync"
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
-	amqp "github.com/rabbitmq/amqp091-go"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter"
-	"github.com/ackafter/ackafter/brokers/rabbitmq"
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/outbox"
 )
 
-// publishing publishes the events of the outbox to RabbitMQ.
+func TestEventsFollowTheCommit(t *testing.T) {
+	t.Parallel()
+	runOnBothBrokers(t, "rollback and late commit", rollbackAndLateCommit)
+	runOnBothBrokers(t, "events of a handler", eventsOfHandler)
+	runOnBothBrokers(t, "event is lost", eventIsLost)
+	runOnBothBrokers(t, "stopped while publishing", stoppedWhilePublishing)
+	runOnBothBrokers(t, "killed after publishing", killedAfterPublishing)
+	runOnBothBrokers(t, "cannot be published", cannotBePublished)
+	run(t, "full queue/RabbitMQ", fullQueue)
+}
+
+// publishing publishes the events of the outbox. It retries a failed event only when the test says so.
 func publishing(app *ackafter.App, s settings) error {
-	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{URL: s.AMQPURL})
+	publisher, err := s.publisher()
 	if err != nil {
 		return err
 	}
-	app.Publish(publisher)
+	app.Publish(publisher, func(c *outbox.Config) {
+		c.RetryLater = slices.Repeat([]time.Duration{time.Hour}, 1000)
+		c.BatchSize = s.MaxBatch
+		c.DrainTimeout = s.DrainTimeout
+	})
 	return nil
 }
 
-// One transaction rolls back, and one commits. The network loses the committed event, and then its confirmation.
-func TestEventsFollowTheCommit(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t)
-	queue := f.useRabbitMQ()
-	write := func(body string) pgx.Tx {
-		tx := begin(t, f.db)
-		require.NoError(t, f.outbox.Write(t.Context(), tx, outbox.Event{Topic: queue.name, Body: []byte(body)}))
-		return tx
-	}
-	require.NoError(t, write("rolled back").Rollback(t.Context()))
-	require.NoError(t, write("committed").Commit(t.Context()))
-
-	queue.network.CutBefore(faultproxy.Request, "committed")
-	queue.network.CutBefore(faultproxy.Reply, amqpConfirmation)
+// One transaction rolls back, one commits after a later one was published, and one schedules its event.
+func rollbackAndLateCommit(t *testing.T, f *fixture) {
 	f.start("publishing")
-	f.awaitEmptyOutbox()
+	rolledBack := f.writeUncommitted(f.broker, "alice never paid")
+	late := f.writeUncommitted(f.broker, "alice paid late")
+	f.write(f.broker, "alice paid")
+	f.awaitEmpty("outbox")
+	require.Equal(t, []string{"alice paid"}, f.received(f.broker))
 
-	copies := queue.drain()
-	require.GreaterOrEqual(t, len(copies), 2, "an event is published until it is confirmed")
-	require.NotEmpty(t, copies[0].MessageId)
-	for _, event := range copies {
-		require.Equal(t, "committed", string(event.Body))
-		require.Equal(t, copies[0].MessageId, event.MessageId)
-	}
+	require.NoError(t, rolledBack.Rollback(t.Context()))
+	require.NoError(t, late.Commit(t.Context()))
+	reminder := eventFor(f.broker.name(), "alice is reminded")
+	reminder.NotBefore = time.Now().Add(time.Hour)
+	f.writeEvent(reminder)
+	f.age(day, "outbox_scheduled", "not_before")
+	f.awaitEmpty("outbox_scheduled")
+	f.awaitEmpty("outbox")
+	require.Equal(t, []string{"alice paid", "alice paid late", "alice is reminded"}, f.received(f.broker))
 }
 
-// Concurrent writers lock a common row, and a worker is killed while it publishes their events.
-func TestEventsKeepTheirOrder(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t)
-	queue := f.useRabbitMQ()
-	f.db.MustExec(t, "create table %s.account as select 0 as version")
-	change := func(tx pgx.Tx) error {
-		var version int
-		err := tx.QueryRow(t.Context(), f.db.SQL("update %s.account set version = version + 1 returning version")).Scan(&version)
+// invoicing writes two events for each message, and a third in a savepoint that it rolls back.
+func invoicing(app *ackafter.App, s settings) error {
+	handle := func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+		write := func(tx pgx.Tx, what string) error {
+			return outbox.Write(ctx, tx, eventFor(s.OutputTopic, m.ID+": "+what))
+		}
+		if err := write(tx, "invoice"); err != nil {
+			return err
+		}
+		savepoint, err := tx.Begin(ctx)
 		if err != nil {
 			return err
 		}
-		return f.outbox.Write(t.Context(), tx, outbox.Event{Topic: queue.name, Key: "alice", Body: fmt.Append(nil, "version ", version)})
+		return errors.Join(write(savepoint, "draft"), savepoint.Rollback(ctx), write(tx, "receipt"), bookBody(ctx, tx, m))
 	}
-	var writers sync.WaitGroup
-	for range 5 {
-		writers.Go(func() { assert.NoError(t, pgx.BeginFunc(t.Context(), f.db, change)) })
-	}
-	writers.Wait()
-
-	stall := queue.network.StallBefore(faultproxy.Request, "version 3")
-	worker := f.start("publishing")
-	receive(t, "the third event", stall.Sprung())
-	worker.Kill()
-	queue.network.Cut()
-	queue.network.Resume()
-
-	f.start("publishing")
-	f.awaitEmptyOutbox()
-	require.Equal(t, []string{"version 1", "version 2", "version 3", "version 4", "version 5"}, deduplicate(queue.drain()))
+	return errors.Join(s.consume(app, handle), publishing(app, s))
 }
 
-// deduplicate returns the body of the first event with each ID.
-func deduplicate(events []amqp.Delivery) (bodies []string) {
-	seen := map[string]bool{}
-	for _, event := range events {
-		if !seen[event.MessageId] {
-			bodies = append(bodies, string(event.Body))
-		}
-		seen[event.MessageId] = true
-	}
-	return bodies
+// Handlers fail after they have written their events. Only Alice's payment succeeds later.
+func eventsOfHandler(t *testing.T, f *fixture) {
+	invoices := f.broker.sibling()
+	invoices.create()
+	f.settings.OutputTopic = invoices.name()
+	bug := f.always(fail, atCommit, "alice paid")
+	f.always(fail, inHandler, "bob paid")
+	f.send("bob paid", "alice ordered", "alice paid")
+	f.start("invoicing")
+	f.awaitSetAside("bob paid")
+	f.awaitSetAside("alice paid")
+	f.awaitEmpty("outbox")
+	ordered := []string{"alice ordered: invoice", "alice ordered: receipt"}
+	require.Equal(t, ordered, f.received(invoices))
+
+	bug.end()
+	f.retryAsOperator("alice paid")
+	f.ledger.await("alice paid")
+	f.awaitEmpty("outbox")
+	require.Equal(t, append(ordered, "alice paid: invoice", "alice paid: receipt"), f.received(invoices))
+}
+
+// The network loses an event in transit, and the broker stays unreachable until the worker has noticed.
+func eventIsLost(t *testing.T, f *fixture) {
+	inTransit := f.network.StallBefore(faultproxy.Request, "alice paid")
+	f.write(f.broker, "alice paid", "alice refunded")
+	worker := f.start("publishing")
+	receive(t, "the event", inTransit.Sprung())
+	f.network.Refuse()
+	f.network.Cut()
+	f.network.Resume()
+	worker.Await("the worker pauses", func() bool {
+		require.Equal(t, 2, f.count("outbox"), "unconfirmed events stay in the outbox")
+		return strings.Contains(worker.Output(), "paused")
+	})
+
+	f.network.Accept()
+	f.awaitEmpty("outbox")
+	require.Equal(t, []string{"alice paid", "alice refunded"}, f.received(f.broker))
+}
+
+// A shutdown cancels the publishing of an event that never reaches the broker.
+func stoppedWhilePublishing(t *testing.T, f *fixture) {
+	f.settings.DrainTimeout = 100 * time.Millisecond
+	inTransit := f.network.StallBefore(faultproxy.Request, "alice paid")
+	f.write(f.broker, "alice paid")
+	worker := f.start("publishing")
+	receive(t, "the event", inTransit.Sprung())
+	worker.Stop()
+	f.network.Cut()
+	f.network.Resume()
+
+	f.start("publishing")
+	f.awaitEmpty("outbox")
+	require.Equal(t, []string{"alice paid"}, f.received(f.broker))
+}
+
+// A worker is killed after the broker's confirmation, so the next one publishes a copy.
+func killedAfterPublishing(t *testing.T, f *fixture) {
+	deletion := f.always(hang, deletingEvent, "alice")
+	f.write(f.broker, "alice paid")
+	worker := f.start("publishing")
+	deletion.await()
+	f.kill(worker)
+	deletion.abort()
+
+	f.start("publishing")
+	f.awaitEmpty("outbox")
+	require.GreaterOrEqual(t, len(f.broker.published()), 2)
+	require.Equal(t, []string{"alice paid"}, f.received(f.broker), "every copy has the same ID")
+}
+
+// One event is too large for the broker, and another has no topic yet. Both are set aside, and the rest are published.
+func cannotBePublished(t *testing.T, f *fixture) {
+	missing := f.broker.sibling()
+	early := eventFor(missing.name(), "bob paid")
+	early.ID = "payment-7"
+	f.writeEvent(early)
+	limited := f.broker.sibling()
+	limited.create()
+	large := eventFor(limited.name(), "alice sent a file")
+	large.Headers = consumer.Headers{{Key: "file", Value: bytes.Repeat([]byte("x"), 256<<10)}}
+	f.write(limited, "alice paid")
+	f.writeEvent(large)
+	f.write(limited, "alice left")
+	f.start("publishing")
+	f.awaitEmpty("outbox")
+	require.Len(t, f.setAside(), 2)
+	require.True(t, f.awaitSetAside("alice sent a file").Permanent)
+	require.Equal(t, []string{"alice paid", "alice left"}, f.received(limited))
+
+	missing.create()
+	f.retryUntil("the retry succeeds", func() bool { return len(f.setAside()) < 2 })
+	require.Equal(t, []string{"bob paid"}, f.received(missing))
+	require.Equal(t, early.ID, missing.published()[0].id)
+}
+
+// RabbitMQ rejects events until its queue has room again.
+func fullQueue(t *testing.T, f *fixture) {
+	small := f.useSmallQueue()
+	f.write(small, numbered(4)...)
+	f.start("publishing").AwaitOutput("paused")
+	poll.Equal(t, "all events arrive", numbered(4), func() []string { return slices.Sorted(slices.Values(f.received(small))) })
 }

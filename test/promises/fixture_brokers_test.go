@@ -3,112 +3,134 @@
 package promises
 
 import (
-	"crypto/rand"
+	"fmt"
+	"strings"
 	"testing"
-	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-	kafkago "github.com/segmentio/kafka-go"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/outbox"
 )
 
-// message returns a message with a new ID, the customer as its key, and a body such as "alice paid".
-func message(customer, event string) *consumer.Message {
-	created := time.Now().Add(-time.Minute) // the clock of a database in a virtual machine can be behind
-	return &consumer.Message{ID: rand.Text(), Key: []byte(customer), Time: created, Body: []byte(customer + " " + event)}
+// broker is a Kafka topic or a RabbitMQ queue. The faults of the workers' network do not affect its methods.
+type broker interface {
+	name() string
+	// sibling returns another topic or queue, which does not exist until its create is called.
+	sibling() broker
+	create()
+	// send appends messages to the queue, or to the first partition.
+	send(ms ...*consumer.Message)
+	// sendAndAwaitAck returns when the first worker has acknowledged m, even if earlier messages are unfinished.
+	// The worker has then also sent any acknowledgement that was due before.
+	sendAndAwaitAck(m *consumer.Message)
+	// published returns all that the workers have published, in order and with any copies.
+	published() []event
+	// endSessions makes the broker notice at once that a worker is gone.
+	endSessions()
 }
 
-// kafkaTopic is a topic with one partition.
-type kafkaTopic struct{ *kafkatest.Topic }
+// event is a message that a worker has published.
+type event struct {
+	id, key, body string
+	partition     int
+}
 
-// useKafka creates the topic that the workers read.
-func (f *fixture) useKafka() kafkaTopic {
+// run runs a case in parallel with the others.
+func run(t *testing.T, name string, test func(*testing.T, *fixture)) {
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		test(t, newFixture(t))
+	})
+}
+
+// brokerSetups give a fixture its broker.
+var brokerSetups = map[string]func(*fixture){"Kafka": (*fixture).useKafka, "RabbitMQ": (*fixture).useRabbitMQ}
+
+// runOnBothBrokers runs a case once on Kafka, and once on RabbitMQ.
+func runOnBothBrokers(t *testing.T, name string, test func(*testing.T, *fixture)) {
+	for system, useBroker := range brokerSetups {
+		run(t, name+"/"+system, func(t *testing.T, f *fixture) {
+			useBroker(f)
+			test(t, f)
+		})
+	}
+}
+
+// keyOf returns the customer in a text such as "alice paid".
+func keyOf(text string) string {
+	customer, _, _ := strings.Cut(text, " ")
+	return customer
+}
+
+// message returns a message whose ID and body are text, and whose key is its customer. Equal texts give exact copies.
+func (f *fixture) message(text string) *consumer.Message {
+	return &consumer.Message{ID: text, Key: []byte(keyOf(text)), Time: f.began, Body: []byte(text)}
+}
+
+// send sends the message for each text.
+func (f *fixture) send(texts ...string) {
 	f.t.Helper()
-	topic := kafkatest.New(f.t, kafkatest.Brokers(f.t), 1)
-	f.settings.KafkaBrokers = topic.Brokers
-	f.settings.Group = topic.Group
-	f.settings.Topic = topic.Name
-	return kafkaTopic{topic}
-}
-
-func (k kafkaTopic) send(ms ...*consumer.Message) {
-	k.T.Helper()
-	for _, m := range ms {
-		id := kafkago.Header{Key: "message-id", Value: []byte(m.ID)}
-		k.Write(0, 0, kafkago.Message{Headers: []kafkago.Header{id}, Key: m.Key, Time: m.Time, Value: m.Body})
+	var ms []*consumer.Message
+	for _, text := range texts {
+		ms = append(ms, f.message(text))
 	}
+	f.broker.send(ms...)
 }
 
-// acknowledged returns the offset that the workers have committed.
-func (k kafkaTopic) acknowledged() int64 { return k.Committed(0) }
-
-// amqpConfirmation is the class and method of basic.ack, with which RabbitMQ confirms an event.
-const amqpConfirmation = "\x00\x3c\x00\x50"
-
-// rabbitQueue is a queue with a single active consumer.
-type rabbitQueue struct {
-	t       *testing.T
-	name    string
-	network *faultproxy.Proxy // between the workers and RabbitMQ
-	channel *amqp.Channel     // unaffected by the faults of network
+// write commits an event for each text.
+func (f *fixture) write(to broker, texts ...string) {
+	f.t.Helper()
+	require.NoError(f.t, f.writeUncommitted(to, texts...).Commit(f.t.Context()))
 }
 
-// useRabbitMQ creates the queue that the workers read or publish to.
-func (f *fixture) useRabbitMQ() *rabbitQueue {
-	t := f.t
-	t.Helper()
-	url := servers.RequireShared(t, "AMQP_URL")
-	conn, err := amqp.Dial(url)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-	channel, err := conn.Channel()
-	require.NoError(t, err)
-	require.NoError(t, channel.Confirm(false))
-
-	name := "ackafter-test-" + rand.Text()
-	_, err = channel.QueueDeclare(name, true, false, false, false, amqp.Table{"x-single-active-consumer": true})
-	require.NoError(t, err)
-	t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
-
-	network, proxyURL := faultproxy.InFrontOf(t, url)
-	f.settings.AMQPURL = proxyURL
-	f.settings.Queue = name
-	return &rabbitQueue{t: t, name: name, network: network, channel: channel}
-}
-
-func (q *rabbitQueue) send(ms ...*consumer.Message) {
-	q.t.Helper()
-	for _, m := range ms {
-		p := amqp.Publishing{MessageId: m.ID, Headers: amqp.Table{"ackafter-key": string(m.Key)}, Timestamp: m.Time, Body: m.Body}
-		confirmation, err := q.channel.PublishWithDeferredConfirm("", q.name, false, false, p)
-		require.NoError(q.t, err)
-		receive(q.t, "RabbitMQ's confirmation", confirmation.Done())
-		require.True(q.t, confirmation.Acked())
+func (f *fixture) writeUncommitted(to broker, texts ...string) pgx.Tx {
+	f.t.Helper()
+	var events []outbox.Event
+	for _, text := range texts {
+		events = append(events, eventFor(to.name(), text))
 	}
+	tx := begin(f.t, f.db)
+	require.NoError(f.t, f.outbox.Write(f.t.Context(), tx, events...))
+	return tx
 }
 
-// length returns the number of messages that wait for a worker.
-func (q *rabbitQueue) length() int {
-	q.t.Helper()
-	state, err := q.channel.QueueDeclarePassive(q.name, true, false, false, false, nil)
-	require.NoError(q.t, err)
-	return state.Messages
+// writeEvent commits e.
+func (f *fixture) writeEvent(e outbox.Event) {
+	f.t.Helper()
+	require.NoError(f.t, pgx.BeginFunc(f.t.Context(), f.db, func(tx pgx.Tx) error { return f.outbox.Write(f.t.Context(), tx, e) }))
 }
 
-// drain removes all messages, and returns them in order.
-func (q *rabbitQueue) drain() (all []amqp.Delivery) {
-	q.t.Helper()
-	for {
-		delivery, ok, err := q.channel.Get(q.name, true)
-		require.NoError(q.t, err)
-		if !ok {
-			return all
+func eventFor(topic, text string) outbox.Event {
+	return outbox.Event{Topic: topic, Key: keyOf(text), Body: []byte(text)}
+}
+
+// received returns the bodies that a receiver would handle: the first event with each ID. It requires that the
+// events have their keys, and that each key stays in one partition.
+func (f *fixture) received(from broker) (bodies []string) {
+	f.t.Helper()
+	seen := map[string]bool{}
+	partitions := map[string]int{}
+	for _, e := range from.published() {
+		require.NotEmpty(f.t, e.id)
+		require.Equal(f.t, keyOf(e.body), e.key)
+		if partition, known := partitions[e.key]; known {
+			require.Equal(f.t, partition, e.partition, "the partition of %q", e.body)
 		}
-		all = append(all, delivery)
+		partitions[e.key] = e.partition
+		if !seen[e.id] {
+			bodies = append(bodies, e.body)
+		}
+		seen[e.id] = true
 	}
+	return bodies
+}
+
+// numbered returns the texts "alice paid 01", "alice paid 02" and so on.
+func numbered(n int) (texts []string) {
+	for i := range n {
+		texts = append(texts, fmt.Sprintf("alice paid %02d", i+1))
+	}
+	return texts
 }

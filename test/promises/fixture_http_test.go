@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 
@@ -23,9 +22,10 @@ func (f *fixture) useHTTP() string {
 
 // response is the outcome of an HTTP request.
 type response struct {
-	status int
-	body   string
-	err    error
+	status   int
+	location string
+	body     string
+	err      error
 }
 
 // post sends a request once.
@@ -44,32 +44,24 @@ func post(ctx context.Context, url string, header http.Header, body string) resp
 	}
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)
-	return response{status: res.StatusCode, body: string(text), err: err}
+	return response{status: res.StatusCode, location: res.Header.Get("Location"), body: string(text), err: err}
 }
 
-// call is a request that the provider has received.
-type call struct{ path, key string }
-
-// useProvider starts a payment provider that never responds to the first call of each path. It returns the provider's calls.
-func (f *fixture) useProvider() <-chan call {
-	calls := make(chan call, 100)
-	var paths sync.Map
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, repeated := paths.LoadOrStore(r.URL.Path, true)
-		calls <- call{path: r.URL.Path, key: r.FormValue("key")}
-		if !repeated {
-			<-r.Context().Done()
-		}
-	}))
-	f.t.Cleanup(server.Close)
-	f.settings.ProviderURL = server.URL
-	return calls
+// inBackground sends a request that a fault will delay.
+func (f *fixture) inBackground(send func() response) <-chan response {
+	result := make(chan response, 1)
+	var sender sync.WaitGroup
+	sender.Go(func() { result <- send() })
+	f.t.Cleanup(sender.Wait)
+	return result
 }
 
-// callProvider returns the function of a step that calls url.
-func callProvider(url string) func(ctx context.Context, key string) (string, error) {
-	return func(ctx context.Context, key string) (string, error) {
-		res := post(ctx, url+"?key="+key, nil, "")
-		return res.body, res.err
-	}
+// untilAvailable repeats a request after 409 and 503, as a client should.
+func (f *fixture) untilAvailable(send func() response) (res response) {
+	f.t.Helper()
+	poll.Until(f.t, "a final response", func() bool {
+		res = send()
+		return res.status != http.StatusConflict && res.status != http.StatusServiceUnavailable
+	})
+	return res
 }

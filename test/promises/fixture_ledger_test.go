@@ -21,11 +21,10 @@ func book(ctx context.Context, tx pgx.Tx, entry string) error {
 	return err
 }
 
-// ledger is the table that book writes. A test uses it to see effects, and to make handlers wait or fail.
+// ledger is the table that book writes.
 type ledger struct {
-	t      *testing.T
-	db     *pgtest.DB
-	locker pgx.Tx
+	t  *testing.T
+	db *pgtest.DB
 }
 
 func newLedger(t *testing.T, db *pgtest.DB) *ledger {
@@ -40,9 +39,14 @@ func (l *ledger) entries() []string {
 	return query(l.t, l.db, pgx.RowTo[string], "select entry from %s.ledger order by position")
 }
 
+func (l *ledger) has(entry string) bool {
+	l.t.Helper()
+	return slices.Contains(l.entries(), entry)
+}
+
 func (l *ledger) await(entry string) {
 	l.t.Helper()
-	poll.Until(l.t, "the entry "+entry, func() bool { return slices.Contains(l.entries(), entry) })
+	poll.Until(l.t, "the entry "+entry, func() bool { return l.has(entry) })
 }
 
 func (l *ledger) awaitCount(n int) {
@@ -50,33 +54,16 @@ func (l *ledger) awaitCount(n int) {
 	poll.Until(l.t, fmt.Sprintf("%d entries", n), func() bool { return len(l.entries()) >= n })
 }
 
-// lock makes book wait until unlock is called.
-func (l *ledger) lock() {
+// expect waits for the last of the entries, and requires that the ledger then has exactly these, in this order.
+func (l *ledger) expect(entries ...string) {
 	l.t.Helper()
-	l.locker = begin(l.t, l.db)
-	_, err := l.locker.Exec(l.t.Context(), l.db.SQL("lock table %s.ledger in share mode"))
-	require.NoError(l.t, err)
+	l.await(entries[len(entries)-1])
+	require.Equal(l.t, entries, l.entries())
 }
 
-func (l *ledger) unlock() {
+// expectInAnyOrder waits for as many entries, and requires that they are these.
+func (l *ledger) expectInAnyOrder(entries ...string) {
 	l.t.Helper()
-	require.NoError(l.t, l.locker.Rollback(l.t.Context()))
-}
-
-func (l *ledger) awaitBlockedHandler() {
-	l.t.Helper()
-	poll.Until(l.t, "a handler waits for the ledger", func() bool {
-		return l.db.Int(l.t, "select count(*) from pg_locks where relation = '%s.ledger'::regclass and not granted") > 0
-	})
-}
-
-// reject makes book fail for entry until acceptAll is called.
-func (l *ledger) reject(entry string) {
-	l.t.Helper()
-	l.db.MustExec(l.t, "alter table %s.ledger add constraint rejected check (entry <> $1)", pgx.QueryExecModeSimpleProtocol, entry)
-}
-
-func (l *ledger) acceptAll() {
-	l.t.Helper()
-	l.db.MustExec(l.t, "alter table %s.ledger drop constraint rejected")
+	l.awaitCount(len(entries))
+	require.ElementsMatch(l.t, entries, l.entries())
 }

@@ -4,6 +4,8 @@ package promises
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
+	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/outbox"
@@ -23,26 +26,37 @@ type fixture struct {
 	db       *pgtest.DB
 	ledger   *ledger
 	outbox   outbox.Writer
-	settings settings // of the workers that start from now on
+	settings settings  // of the workers that start from now on
+	began    time.Time // by the database's clock, in whole seconds as in AMQP
+
+	// These are nil in a test without a broker.
+	broker  broker
+	network *faultproxy.Proxy // between the workers and the broker
 }
 
 // newFixture returns a fixture on the shared PostgreSQL server.
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	return newFixtureOn(t, pgtest.URL(t))
+	// With its own URL, pgtest does not try to reuse the schema, which the triggers would prevent.
+	return newFixtureOn(t, pgtest.URLWith(t, "application_name=promises"))
 }
 
 func newFixtureOn(t *testing.T, databaseURL string) *fixture {
 	t.Helper()
 	db := pgtest.On(t, databaseURL)
-	return &fixture{
+	f := &fixture{
 		t:        t,
 		db:       db,
 		ledger:   newLedger(t, db),
 		outbox:   outbox.Writer{Schema: db.Schema},
-		settings: settings{DatabaseURL: databaseURL, Schema: db.Schema, Keep: 30 * 24 * time.Hour},
+		settings: settings{DatabaseURL: databaseURL, Schema: db.Schema, Keep: 30 * day, Consumer: "billing", CommitInterval: 100 * time.Millisecond},
+		began:    query(t, db, pgx.RowTo[time.Time], "select date_trunc('second', now())")[0],
 	}
+	f.createTriggers()
+	return f
 }
+
+const day = 24 * time.Hour
 
 // useDatabaseProxy returns the network between the workers and PostgreSQL.
 func (f *fixture) useDatabaseProxy() *faultproxy.Proxy {
@@ -51,46 +65,87 @@ func (f *fixture) useDatabaseProxy() *faultproxy.Proxy {
 	return proxy
 }
 
-// failure is a message that was set aside.
+// failure is a message or an event that was set aside.
 type failure struct {
-	Body   string
-	Reason consumer.Reason
-	Error  string
+	Body      string
+	Reason    consumer.Reason
+	Error     string
+	Permanent bool // it waits for an operator
 }
 
 func (f *fixture) setAside() []failure {
 	f.t.Helper()
-	return query(f.t, f.db, pgx.RowToStructByPos[failure], "select convert_from(body, 'UTF8'), reason, error from %s.failed_messages order by sequence")
+	return query(f.t, f.db, pgx.RowToStructByPos[failure],
+		"select convert_from(body, 'UTF8'), reason, error, next_attempt_at is null from %s.failed_messages order by sequence")
 }
 
-// awaitSetAside returns the first message that is set aside.
-func (f *fixture) awaitSetAside() failure {
+// awaitSetAside waits until a message or an event with that body is set aside.
+func (f *fixture) awaitSetAside(body string) failure {
 	f.t.Helper()
 	var all []failure
-	poll.Until(f.t, "a message is set aside", func() bool {
+	var i int
+	poll.Until(f.t, body+" is set aside", func() bool {
 		all = f.setAside()
-		return len(all) > 0
+		i = slices.IndexFunc(all, func(stored failure) bool { return stored.Body == body })
+		return i >= 0
 	})
-	return all[0]
+	return all[i]
 }
 
-// skipRetryDelays makes every scheduled retry due.
-func (f *fixture) skipRetryDelays() {
+// retryUntil makes scheduled retries due until done returns true.
+func (f *fixture) retryUntil(what string, done func() bool) {
 	f.t.Helper()
-	f.db.MustExec(f.t, "update %s.failed_messages set next_attempt_at = now() where reason = 'failed' and next_attempt_at > now()")
-}
-
-// skipSettleTime ends the 90 seconds for which an interrupted call counts as in progress.
-func (f *fixture) skipSettleTime() {
-	f.t.Helper()
-	f.db.MustExec(f.t, "update %s.steps set busy_until = now() where busy_until > now()")
-}
-
-func (f *fixture) awaitEmptyOutbox() {
-	f.t.Helper()
-	poll.Equal(f.t, "no event waits to be published or retried", 0, func() int {
-		return f.db.Int(f.t, "select (select count(*) from %s.outbox) + (select count(*) from %s.failed_messages)")
+	poll.Until(f.t, what, func() bool {
+		if done() {
+			return true
+		}
+		f.db.MustExec(f.t, `update %s.failed_messages set next_attempt_at = now() where ctid in (
+			select ctid from %s.failed_messages where reason <> 'behind' and next_attempt_at > now() for update skip locked)`)
+		return false
 	})
+}
+
+// finishRetries makes scheduled retries due until all have succeeded.
+func (f *fixture) finishRetries() {
+	f.t.Helper()
+	f.retryUntil("nothing is set aside", func() bool { return len(f.setAside()) == 0 })
+}
+
+// exhaustRetries lets time pass until a failing message is set aside permanently.
+func (f *fixture) exhaustRetries(body string) {
+	f.t.Helper()
+	f.retryUntil("the last retry", func() bool {
+		f.db.MustExec(f.t, "update %s.failed_messages set failed_at = failed_at - interval '1 hour' where message_id = $1", body)
+		return f.awaitSetAside(body).Permanent
+	})
+}
+
+// retryAsOperator does what `ackafter failures retry` does.
+func (f *fixture) retryAsOperator(id string) {
+	f.t.Helper()
+	store, err := failures.New(f.db.Pool, failures.Config{Schema: f.db.Schema})
+	require.NoError(f.t, err)
+	require.NoError(f.t, store.Retry(f.t.Context(), f.settings.Consumer, id))
+}
+
+// age moves the times in some columns of a table into the past, as if d had passed.
+func (f *fixture) age(d time.Duration, table string, columns ...string) {
+	f.t.Helper()
+	var assignments []string
+	for _, column := range columns {
+		assignments = append(assignments, column+" = "+column+" - $1::interval")
+	}
+	f.db.MustExec(f.t, "update %s."+table+" set "+strings.Join(assignments, ", "), d)
+}
+
+func (f *fixture) count(table string) int {
+	f.t.Helper()
+	return f.db.Int(f.t, "select count(*) from %s."+table)
+}
+
+func (f *fixture) awaitEmpty(table string) {
+	f.t.Helper()
+	poll.Equal(f.t, "the table "+table+" is empty", 0, func() int { return f.count(table) })
 }
 
 // query returns the rows of sql, in which %s stands for the schema.

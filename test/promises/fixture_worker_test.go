@@ -7,11 +7,8 @@ import (
 	"encoding/json"
 	"io"
 	"log"
-	"net"
-	"net/http"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
@@ -19,9 +16,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter"
-	"github.com/ackafter/ackafter/brokers/kafka"
-	"github.com/ackafter/ackafter/brokers/rabbitmq"
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/retention"
@@ -29,60 +23,48 @@ import (
 
 // services are the apps that a worker can run, by name.
 var services = map[string]func(*ackafter.App, settings) error{
-	"attempts":   attempts,
-	"billing":    billing,
-	"checkout":   checkout,
-	"payouts":    payouts,
-	"publishing": publishing,
-	"ticking":    ticking,
-	"webhooks":   webhooks,
-}
-
-// settings configure a worker.
-type settings struct {
-	DatabaseURL, Schema string
-	Keep                time.Duration
-	CleanerInterval     time.Duration // zero means the default
-
-	AMQPURL, Queue string
-	KafkaBrokers   []string
-	Group, Topic   string
-	Address        string // of the worker's HTTP server
-	ProviderURL    string
-}
-
-// source returns the queue or topic that the test has created.
-func (s settings) source() consumer.Source {
-	if s.Queue != "" {
-		return rabbitmq.Queue(s.AMQPURL, s.Queue)
-	}
-	return kafka.Group(s.KafkaBrokers, s.Group, s.Topic)
-}
-
-// serve adds an HTTP server to app.
-func (s settings) serve(app *ackafter.App, handler http.Handler) error {
-	listener, err := net.Listen("tcp", s.Address)
-	if err != nil {
-		return err
-	}
-	app.Add(consumer.HTTPServer{Listener: listener, Handler: handler})
-	return nil
+	"attempts":    attempts,
+	"billing":     billing,
+	"buggy":       buggy,
+	"charging":    charging,
+	"checkout":    checkout,
+	"commands":    commands,
+	"deadLetters": deadLetters,
+	"invoicing":   invoicing,
+	"payouts":     payouts,
+	"publishing":  publishing,
+	"refunding":   refunding,
+	"ticking":     ticking,
+	"webhooks":    webhooks,
 }
 
 // serviceVariable makes the test binary a worker, which reads its settings from the standard input.
 const serviceVariable = "ACKAFTER_PROMISES_SERVICE"
 
-// start runs one of the services in a new process, until the test ends. Its method Kill sends SIGKILL.
+// start runs one of the services in a new process, until the test ends.
 func (f *fixture) start(service string) *subprocess.Process {
 	f.t.Helper()
 	encoded, err := json.Marshal(f.settings)
 	require.NoError(f.t, err)
-	worker := subprocess.Start(f.t, subprocess.Self(f.t, serviceVariable+"="+service))
+	worker := subprocess.Start(f.t, subprocess.InOwnSession(subprocess.Self(f.t, serviceVariable+"="+service)))
 	// A killed process cannot report a race by its exit code.
 	f.t.Cleanup(func() { assert.NotContains(f.t, worker.Output(), "DATA RACE") })
 	worker.Send(string(encoded))
 	worker.AwaitOutput("app started")
 	return worker
+}
+
+// kill sends SIGKILL, and ends the worker's sessions and leases, for which the next worker would otherwise wait.
+func (f *fixture) kill(worker *subprocess.Process) {
+	f.t.Helper()
+	worker.Kill()
+	if f.broker != nil {
+		f.broker.endSessions()
+	}
+	for _, leases := range []string{"%s.webhook_leases", "%s.outbox_leases"} {
+		// A transaction that hangs may have locked a lease.
+		f.db.MustExec(f.t, "update "+leases+" set expires_at = now() where ctid in (select ctid from "+leases+" for update skip locked)")
+	}
 }
 
 func TestMain(m *testing.M) {

@@ -21,6 +21,7 @@ type verdict string
 
 const (
 	verdictNotRun verdict = "not run"
+	verdictPartly verdict = "partly" // some cases passed, and the others were skipped
 	verdictPassed verdict = "passed"
 	verdictFailed verdict = "failed"
 )
@@ -31,7 +32,7 @@ type promise struct {
 	verdict     verdict
 }
 
-var promiseTest = regexp.MustCompile(`\*\*Test:\*\* \[\x60(Test\w+)`)
+var promiseTest = regexp.MustCompile(`- Test: \[\x60(Test\w+)`)
 
 // readPromises returns the promises in the order of their page.
 func readPromises(root string) (promises []promise, err error) {
@@ -43,7 +44,7 @@ func readPromises(root string) (promises []promise, err error) {
 		title, text, _ := strings.Cut(section, "\n")
 		match := promiseTest.FindStringSubmatch(text)
 		if match == nil {
-			return nil, fmt.Errorf("%s: the promise %q names no test: add a line that begins with **Test:**", promisesPage, title)
+			return nil, fmt.Errorf("%s: the promise %q names no test: add a line that begins with \"- Test:\"", promisesPage, title)
 		}
 		promises = append(promises, promise{title: strings.TrimSpace(title), test: match[1], verdict: verdictNotRun})
 	}
@@ -68,5 +69,25 @@ func verdictOf(test string, events []event) verdict {
 			return verdictFailed
 		}
 	}
+	if v == verdictPassed {
+		return verdictOfCases(test, events)
+	}
 	return v
+}
+
+// verdictOfCases qualifies a test that has passed, which it does even if all its subtests were skipped.
+func verdictOfCases(test string, events []event) verdict {
+	actions := map[string]bool{}
+	for _, e := range events {
+		if strings.HasPrefix(e.Test, test+"/") {
+			actions[e.Action] = true
+		}
+	}
+	switch {
+	case !actions["pass"]:
+		return verdictNotRun
+	case actions["skip"]:
+		return verdictPartly
+	}
+	return verdictPassed
 }

@@ -21,11 +21,28 @@ func TestVerdictFollowsTheEventsOfItsTest(t *testing.T) {
 		"run fail":                   verdictFailed,
 		"run fail run pass":          verdictFailed,
 	} {
-		var events []event
+		events := []event{{Action: "pass", Test: "TestA/case"}}
 		for action := range strings.FieldsSeq(actions) {
 			events = append(events, event{Action: action, Test: "TestA"})
 		}
 		events = append(events, event{Action: "pass", Test: "TestAnother"})
+		require.Equal(t, want, verdictOf("TestA", events), actions)
+	}
+}
+
+func TestSkippedCasesDoNotCountAsPassed(t *testing.T) {
+	t.Parallel()
+	for actions, want := range map[string]verdict{
+		"":          verdictNotRun,
+		"skip skip": verdictNotRun,
+		"pass skip": verdictPartly,
+		"pass pass": verdictPassed,
+	} {
+		events := []event{{Action: "skip", Test: "TestAnother/case"}}
+		for action := range strings.FieldsSeq(actions) {
+			events = append(events, event{Action: action, Test: "TestA/case"})
+		}
+		events = append(events, event{Action: "pass", Test: "TestA"})
 		require.Equal(t, want, verdictOf("TestA", events), actions)
 	}
 }
@@ -35,7 +52,8 @@ func TestSummaryEndsWithThePromisesAndTheTotals(t *testing.T) {
 	promises, err := readPromises("../../..")
 	require.NoError(t, err)
 	require.Len(t, promises, 12)
-	const events = `{"Action":"pass","Test":"TestOneEffectPerMessage"}
+	const events = `{"Action":"pass","Test":"TestOneEffectPerMessage/case"}
+{"Action":"pass","Test":"TestOneEffectPerMessage"}
 {"Action":"fail","Test":"TestNoLostMessage"}`
 
 	var out strings.Builder
@@ -49,6 +67,6 @@ func TestSummaryEndsWithThePromisesAndTheTotals(t *testing.T) {
   passed   One effect per message
   failed   No lost message
   not run  Order per key
-2 passed, 1 failed, 0 skipped
+3 passed, 1 failed, 0 skipped
 `, end)
 }
