@@ -3,6 +3,7 @@ package payments
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 )
 
 // balance is what a customer has paid for an order, and received.
@@ -16,9 +17,12 @@ type action struct {
 	name     string
 	from, to string  // states of a history
 	change   balance // that the customer intends
+	declines int     // clicks that the customer must see declined
 	commands []command
 	rejects  string         // a kind of entry
 	prepare  func(*account) // may be nil
+
+	staffCancels moment // when the staff try to cancel the order without a command, if they do
 }
 
 // actions returns every action. A paid order is "half refunded" after the first of its two returns.
@@ -27,6 +31,7 @@ func actions() []action {
 		good     = payment{Card: "good", Cents: price}
 		pay      = command{Kind: "charge", payment: good}
 		payBadly = command{Kind: "charge", payment: payment{Card: "empty", Cents: price}}
+		mistyped = command{Kind: "charge", payment: payment{Card: "good", Cents: price / 10}}
 		debit    = command{Kind: "debit", payment: good}
 		saga     = command{Kind: "saga", payment: good}
 		soldOut  = command{Kind: "saga", payment: good, SoldOut: true}
@@ -43,15 +48,20 @@ func actions() []action {
 	)
 	return []action{
 		{name: "pay", from: "open", to: "paid", change: paid, commands: []command{pay}},
-		{name: "double click", from: "open", to: "paid", change: paid, commands: []command{pay, pay}},
-		{name: "second card", from: "open", to: "paid", change: paid, commands: []command{payBadly, pay}},
+		{name: "double click", from: "open", to: "paid", change: paid, declines: 1, commands: []command{pay, pay}},
+		{name: "second card", from: "open", to: "paid", change: paid, declines: 1, commands: []command{payBadly, pay}},
 		{name: "pay as the order expires", from: "open", to: "paid", change: paid, commands: []command{pay, cancel}},
-		{name: "no funds today", from: "open", to: "open", commands: []command{pay}, rejects: "charge"},
-		{name: "pay too late", from: "open", to: "canceled", commands: []command{cancel, pay}},
+		{name: "no funds today", from: "open", to: "open", declines: 1, commands: []command{pay}, rejects: "charge"},
+		{name: "pay too late", from: "open", to: "canceled", declines: 1, commands: []command{cancel, pay}},
+		{name: "cancel as the order expires", from: "open", to: "canceled", commands: []command{cancel, cancel}},
+
+		{name: "operator corrects the amount", from: "open", to: "paid", change: paid, commands: []command{mistyped}},
+		{name: "staff cancel during the call", from: "open", to: "paid", change: paid, commands: []command{pay}, staffCancels: duringCall},
+		{name: "staff cancel before the retry", from: "open", to: "canceled", declines: 1, commands: []command{pay}, staffCancels: beforeRetry},
 
 		{name: "debit", from: "open", to: "pending", commands: []command{debit}},
 		{name: "double click on a debit", from: "open", to: "pending", commands: []command{debit, debit}},
-		{name: "old webhook, card and expiry", from: "pending", to: "pending", commands: []command{settle, pay, cancel}},
+		{name: "old webhook, card and expiry", from: "pending", to: "pending", declines: 1, commands: []command{settle, pay, cancel}},
 		{name: "debit succeeds", from: "pending", to: "paid", change: paid, commands: []command{settle, settle}, prepare: accept},
 		{name: "debit fails", from: "pending", to: "open", commands: []command{settle, settle}, prepare: bounce},
 
@@ -67,13 +77,19 @@ func actions() []action {
 	}
 }
 
+func actionNamed(name string) action {
+	all := actions()
+	return all[slices.IndexFunc(all, func(a action) bool { return a.name == name })]
+}
+
 // history is what a customer has done with an order, and expects of it. It never reads the books or the provider.
 type history struct {
-	order   string
-	state   string
-	want    balance
-	returns int // that were refunded
-	log     []string
+	order    string
+	state    string
+	want     balance
+	declines int
+	returns  int // that were refunded
+	log      []string
 }
 
 // status returns the one that the order should have.
@@ -96,6 +112,7 @@ func (h *history) apply(a action, under conditions) (commands []command) {
 	h.state = a.to
 	h.want.Cents += a.change.Cents
 	h.want.Shipments += a.change.Shipments
+	h.declines += a.declines
 	if a.change.Cents < 0 {
 		h.returns++
 	}
@@ -115,6 +132,9 @@ func randomAction(random *rand.Rand, state string) action {
 
 func randomConditions(random *rand.Rand, a action) conditions {
 	faults := []fault{noFault, noFault, lostRequest, lostResponse, lostResponse, rollback, redelivery}
+	if a.staffCancels != never { // the cancellation matters to a retry
+		faults = []fault{lostRequest, lostResponse, lostResponse, rollback}
+	}
 	c := conditions{fault: faults[random.IntN(len(faults))], dayPasses: random.IntN(3) == 0, rejects: a.rejects}
 	calls := len(a.commands)
 	if a.commands[0].Kind == "saga" {

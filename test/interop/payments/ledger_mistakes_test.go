@@ -3,7 +3,6 @@ package payments
 import (
 	"cmp"
 	"context"
-	"slices"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -28,10 +27,9 @@ func TestLedgerFindsMistakes(t *testing.T) {
 			t.Parallel()
 			l := newLedger(t, c.mistake)
 			h := l.place("order")
-			all := actions()
 			for _, name := range c.actions {
 				require.NoError(t, l.audit(h))
-				a := all[slices.IndexFunc(all, func(a action) bool { return a.name == name })]
+				a := actionNamed(name)
 				l.begin(h, a, conditions{fault: noFault, rejects: a.rejects})
 				l.finish()
 			}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 )
 
 // fault is a failure that happens at most once during an action.
@@ -19,7 +20,19 @@ const (
 	redelivery   fault = "redelivery"
 )
 
-var errTimeout = errors.New("timeout")
+var (
+	errTimeout         = errors.New("timeout")
+	errOtherParameters = errors.New("the key was used with other parameters")
+)
+
+// moment is a point in the handling of a command at which another transaction can commit.
+type moment int
+
+const (
+	never moment = iota
+	duringCall
+	beforeRetry
+)
 
 // conditions are what an order meets during one action.
 type conditions struct {
@@ -37,6 +50,7 @@ type entry struct {
 	cents   int64  // negative for a refund
 	undoes  string // the ID of an entry
 	state   entryState
+	expires time.Time // an optional parameter
 }
 
 type entryState int
@@ -52,6 +66,9 @@ type account struct {
 	conditions
 	entries []*entry
 	byKey   map[string]*entry // while the provider remembers the key
+
+	concurrent map[moment]func() // other transactions, each of which runs at most once
+	lastErr    error             // of the order's latest attempt
 }
 
 // gateway is a payment provider and a carrier. Only idempotency keys keep it from repeating an effect.
@@ -65,9 +82,26 @@ func (g *gateway) with(order string, f func(*account)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.accounts[order] == nil {
-		g.accounts[order] = &account{byKey: map[string]*entry{}}
+		g.accounts[order] = &account{byKey: map[string]*entry{}, concurrent: map[moment]func(){}}
 	}
 	f(g.accounts[order])
+}
+
+// at arranges for f to run when the order next reaches m.
+func (g *gateway) at(order string, m moment, f func()) {
+	g.with(order, func(a *account) { a.concurrent[m] = f })
+}
+
+// reach runs what was arranged for m.
+func (g *gateway) reach(order string, m moment) {
+	var f func()
+	g.with(order, func(a *account) {
+		f = a.concurrent[m]
+		delete(a.concurrent, m)
+	})
+	if f != nil {
+		f()
+	}
 }
 
 func (g *gateway) Charge(_ context.Context, key string, p payment) (string, error) {
@@ -76,6 +110,7 @@ func (g *gateway) Charge(_ context.Context, key string, p payment) (string, erro
 
 // create returns the ID of e, or that of the entry that already has its key.
 func (g *gateway) create(order string, e entry) (id string, err error) {
+	g.reach(order, duringCall)
 	g.with(order, func(a *account) {
 		e.id = fmt.Sprint(order, "/", len(a.entries))
 		id, err = a.create(e)
@@ -95,6 +130,9 @@ func (a *account) create(e entry) (string, error) {
 		}
 		a.entries = append(a.entries, &e)
 		a.byKey[e.key] = &e
+	}
+	if first := a.byKey[e.key]; first.card != e.card || first.cents != e.cents || !first.expires.Equal(e.expires) {
+		return "", errOtherParameters
 	}
 	if mayFail && a.take(lostResponse) {
 		return "", errTimeout

@@ -15,11 +15,13 @@ const price = 500
 
 // ledgerTables extends the guide's tables.
 const ledgerTables = `
-alter table orders add pending_payment text, add shipments int default 0;
+alter table orders add pending_payment text, add shipments int default 0, add supply text, add units int;
+create table supplies (id text primary key, available int);
 alter table payments add cents int default 500, add position serial;
 create table refunds (id text primary key, order_id text, cents int, status text default 'open');
 create view books as
 select id, status, shipments,
+	(select count(*) from declines where order_id = o.id) as declines,
 	(select coalesce(sum(cents), 0) from payments where order_id = o.id) -
 	(select coalesce(sum(cents), 0) from refunds where order_id = o.id and status = 'refunded') as cents
 from orders o`
@@ -38,6 +40,8 @@ type shop struct {
 	gateway *gateway
 	charge  handler
 	refund  func(context.Context, pgx.Tx, command) error
+	cancel  func(ctx context.Context, tx pgx.Tx, order string) error
+	reserve func(ctx context.Context, tx pgx.Tx, order string) error // in the request that creates the order
 }
 
 func (s *shop) handle(ctx context.Context, tx pgx.Tx, c command) error {
@@ -59,7 +63,7 @@ func (s *shop) handle(ctx context.Context, tx pgx.Tx, c command) error {
 	case c.Kind == "saga" && status == "open":
 		return s.saga(ctx, tx, c)
 	case c.Kind == "cancel" && status == "open":
-		return setStatus(ctx, tx, c.Order, "canceled")
+		return s.cancel(ctx, tx, c.Order)
 	}
 	return nil
 }
@@ -74,6 +78,20 @@ func (s *shop) do(ctx context.Context, c command, e entry) (string, error) {
 		}
 		return id, err
 	}, steps.Input(c))
+}
+
+// takeUnits debits an order's payout, or reserves its item. It returns pgx.ErrNoRows if too little is available.
+func takeUnits(ctx context.Context, tx pgx.Tx, order string) error {
+	return inbox.ExecOne(ctx, tx, `update supplies s set available = available - units from orders o
+		where o.id = $1 and s.id = o.supply and available >= units`, order)
+}
+
+func cancelAndGiveBack(ctx context.Context, tx pgx.Tx, order string) error {
+	_, err := tx.Exec(ctx, `update supplies s set available = available + units from orders o where o.id = $1 and s.id = o.supply`, order)
+	if err != nil {
+		return err
+	}
+	return setStatus(ctx, tx, order, "canceled")
 }
 
 // refundIfOpen follows "Refunds".

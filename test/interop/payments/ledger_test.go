@@ -23,34 +23,19 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
-	"github.com/ackafter/ackafter/steps"
 )
 
 // Guarantee: S1.
 func TestLedgerBalancesOnOrdinaryDays(t *testing.T) {
 	t.Parallel()
-	const orders, days = 40, 7
 	for seed := range testmain.Size[uint64](1, 20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			l := newLedger(t, func(*ledger) {})
-			random := rand.New(rand.NewPCG(seed, 0))
-			var histories []*history
-			for i := range orders {
-				histories = append(histories, l.place(fmt.Sprint("order-", i)))
-			}
-			for range days {
-				for _, h := range histories {
-					if h.state != "canceled" {
-						a := randomAction(random, h.state)
-						l.begin(h, a, randomConditions(random, a))
-					}
-				}
-				l.finish()
-				require.NoError(t, l.audit(histories...))
-			}
+			require.NoError(t, l.play(seed))
 			require.Positive(t, l.resolved, "no step has needed the operator")
 			require.Zero(t, l.db.Int(t, `select count(*) from ackafter.steps where state in ('started', 'undoing')`))
+			require.Empty(t, l.listedSteps())
 		})
 	}
 }
@@ -71,6 +56,7 @@ func TestLedgerRunsThePrintedBlock(t *testing.T) {
 type ledger struct {
 	*service
 	shop
+	failures  *failures.Store
 	commandID func(c command, request string) string // starts with the order and a slash
 	sent      map[string]bool                        // by ID
 	resolved  int                                    // steps
@@ -82,8 +68,13 @@ func newLedger(t *testing.T, change func(*ledger)) *ledger {
 	l.gateway = &gateway{accounts: map[string]*account{}}
 	l.client = l.gateway
 	l.refund = l.refundIfOpen
+	l.reserve = takeUnits
+	l.cancel = cancelAndGiveBack
 	l.commandID = func(_ command, request string) string { return request }
 	l.db.MustExec(t, ledgerTables)
+	var err error
+	l.failures, err = failures.New(l.db.Pool, failures.Config{})
+	require.NoError(t, err)
 	l.start(func(app *ackafter.App, charge handler) {
 		l.store = app.Steps()
 		l.charge = charge
@@ -104,14 +95,47 @@ func newLedger(t *testing.T, change func(*ledger)) *ledger {
 	return l
 }
 
+// play runs random histories, and returns the error of the first audit that fails.
+func (l *ledger) play(seed uint64) error {
+	const customers, days = 40, 7
+	random := rand.New(rand.NewPCG(seed, 0))
+	var all []*history
+	current := make([]*history, customers)
+	for range days {
+		for i, h := range current {
+			if h == nil || h.state == "canceled" {
+				h = l.place(fmt.Sprint("order-", len(all)))
+				current[i] = h
+				all = append(all, h)
+			}
+			a := randomAction(random, h.state)
+			l.begin(h, a, randomConditions(random, a))
+		}
+		l.finish()
+		if err := l.audit(all...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (l *ledger) handleWithFaults(ctx context.Context, tx pgx.Tx, c command) error {
+	var isRetry bool
+	l.gateway.with(c.Order, func(a *account) { isRetry = a.lastErr != nil })
+	if isRetry {
+		l.gateway.reach(c.Order, beforeRetry)
+	}
 	err := l.handle(ctx, tx, c)
+	if err == nil && c.Kind == "charge" && c.Cents != price { // as if the books had a constraint
+		err = consumer.Permanent(errWrongAmount)
+	}
 	var dayPasses bool
 	l.gateway.with(c.Order, func(a *account) {
 		dayPasses = a.dayPasses && errors.Is(err, errTimeout)
 		if err == nil && a.take(rollback) {
 			err = errors.New(string(rollback))
 		}
+		a.lastErr = err
 	})
 	if dayPasses {
 		l.expireKeys(c.Order)
@@ -138,6 +162,9 @@ func (l *ledger) begin(h *history, a action, under conditions) {
 	if a.prepare != nil {
 		l.gateway.with(h.order, a.prepare)
 	}
+	if a.staffCancels != never {
+		l.gateway.at(h.order, a.staffCancels, func() { l.cancelDirectly(h.order) })
+	}
 	var events []outbox.Event
 	for i, c := range h.apply(a, under) {
 		if c.Kind == "refund" {
@@ -158,40 +185,18 @@ func (l *ledger) begin(h *history, a action, under conditions) {
 	}
 }
 
-// finish returns once every command has been handled.
+// finish returns once every command has been handled, and the operator has nothing left to do.
 func (l *ledger) finish() {
 	poll.Equal(l.t, "the handled and the waiting commands", fmt.Sprint(len(l.sent), " 0"), func() (progress string) {
 		l.resolveUncertainSteps()
+		l.correctAmounts()
 		require.NoError(l.t, l.db.QueryRow(l.t.Context(), `select concat_ws(' ',
 			(select count(*) from ackafter.processed_messages),
 			(select count(*) from ackafter.outbox),
 			(select string_agg(concat(message_id, ': ', error), '; ') from ackafter.failed_messages))`).Scan(&progress))
 		return progress
 	})
-}
-
-// resolveUncertainSteps follows "An uncertain step".
-func (l *ledger) resolveUncertainSteps() {
-	ctx := l.t.Context()
-	rows, _ := l.db.Query(ctx, `select s.scope_id, s.step, s.call_key::text
-		from ackafter.steps s join ackafter.failed_messages f on f.message_id = s.scope_id
-		where s.state in ('started', 'undoing') and f.next_attempt_at is null and strpos(f.error, $1) > 0`, steps.ErrUncertain.Error())
-	uncertain, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Message, Name, Key string }])
-	require.NoError(l.t, err)
-	for _, step := range uncertain {
-		order, _, _ := strings.Cut(step.Message, "/")
-		effect, found := l.gateway.find(order, func(e *entry) bool { return e.key == step.Key })
-		var result json.RawMessage
-		if found && !l.gateway.isUndone(order, effect.id) {
-			result = fmt.Appendf(nil, "%q", effect.id)
-		}
-		require.NoError(l.t, steps.Resolve(ctx, l.store.Of("billing", step.Message), step.Name, result))
-		l.resolved++
-		failed, err := failures.New(l.db.Pool, failures.Config{})
-		require.NoError(l.t, err)
-		_, err = failed.RetryAll(ctx, failures.Filter{Subscriber: "billing", IDs: []string{step.Message}}, failures.RetryOptions{})
-		require.NoError(l.t, err)
-	}
+	l.refundCanceledOrders()
 }
 
 // audit describes each order for which the customer, the provider and the books disagree.
@@ -200,12 +205,17 @@ func (l *ledger) audit(histories ...*history) error {
 	for _, h := range histories {
 		var status string
 		var booked balance
-		row := l.db.QueryRow(l.t.Context(), `select status, cents, shipments from books where id = $1`, h.order)
-		require.NoError(l.t, row.Scan(&status, &booked.Cents, &booked.Shipments))
+		var declines int
+		row := l.db.QueryRow(l.t.Context(), `select status, cents, shipments, declines from books where id = $1`, h.order)
+		require.NoError(l.t, row.Scan(&status, &booked.Cents, &booked.Shipments, &declines))
 		actual := l.gateway.balance(h.order)
 		if actual != h.want || booked != h.want || status != h.status() {
 			errs = append(errs, fmt.Errorf("%s should be %s with %+v, but the provider has %+v, and the books %s with %+v, after:\n\t%s",
 				h.order, h.status(), h.want, actual, status, booked, strings.Join(h.log, "\n\t")))
+		}
+		if declines != h.declines {
+			errs = append(errs, fmt.Errorf("%s shows its customer %d of %d declines, after:\n\t%s",
+				h.order, declines, h.declines, strings.Join(h.log, "\n\t")))
 		}
 	}
 	return errors.Join(errs...)
