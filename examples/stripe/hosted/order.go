@@ -1,0 +1,48 @@
+package main
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/inbox"
+)
+
+type orderStatus string
+
+const (
+	orderOpen     orderStatus = "open"     // It has no session. Only an open order can change.
+	orderPending  orderStatus = "pending"  // Its session was payable or processing when the shop last read it.
+	orderPaid     orderStatus = "paid"     // Its payment is booked, and its shipment is requested.
+	orderCanceled orderStatus = "canceled" // It takes no payment, and is not shipped.
+)
+
+type order struct {
+	id      string
+	cents   int64
+	status  orderStatus
+	session session // Only its ID is stored. For a pending order, shop.load reads the rest from Stripe.
+}
+
+// A selector is an SQL condition that finds one order.
+type selector string
+
+const (
+	byID      selector = "id = $1"
+	bySession selector = "session = $1"
+)
+
+// lock reads an order, and locks it until tx ends. Without the lock, each click of a double click would
+// create a page. The error is pgx.ErrNoRows if no order matches.
+func lock(ctx context.Context, tx pgx.Tx, by selector, value string) (order, error) {
+	query := `select id, cents, status, coalesce(session, '') from orders where ` + string(by) + ` for update`
+	var o order
+	err := tx.QueryRow(ctx, query, value).Scan(&o.id, &o.cents, &o.status, &o.session.id)
+	return o, err
+}
+
+// save stores an order that tx has locked.
+func save(ctx context.Context, tx pgx.Tx, o *order) error {
+	const update = `update orders set cents = $2, status = $3, session = nullif($4, '') where id = $1`
+	return inbox.ExecOne(ctx, tx, update, o.id, o.cents, o.status, o.session.id)
+}
