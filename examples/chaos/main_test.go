@@ -26,6 +26,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(beParent) != "" {
 		os.Exit(parentMain(context.Background(), []string{"-messages", "100000", "-kills", "1000"}, os.Stdout, os.Stderr))
 	}
+	testmain.LeaveToMake()
 	goleak.VerifyTestMain(m)
 }
 

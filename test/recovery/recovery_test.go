@@ -22,6 +22,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	testmain.LeaveToMake()
 	testmain.Need("DATABASE_URL", "AMQP_URL", "KAFKA_BROKERS")
 	m.Run()
 }

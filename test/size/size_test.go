@@ -6,6 +6,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/internal/testutil/subprocess"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 const (
@@ -31,7 +32,10 @@ var measures = []struct {
 	{"pages", node.pages, 2 * largeSize},
 }
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testmain.LeaveToMake()
+	goleak.VerifyTestMain(m)
+}
 
 func TestReadsGrowNoFasterThanTheData(t *testing.T) {
 	if testing.Short() {

@@ -15,6 +15,7 @@ func TestMain(m *testing.M) {
 	if drill.IsWorker() {
 		os.Exit(drill.WorkerMain())
 	}
+	testmain.LeaveToMake()
 	testmain.Need("DATABASE_URL", "AMQP_URL", "KAFKA_BROKERS")
 	goleak.VerifyTestMain(m)
 }

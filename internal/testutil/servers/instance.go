@@ -20,6 +20,7 @@ type instance struct {
 	detached  bool
 	lock      *FileLock
 	portCount int
+	remover   *watchdog // if not nil, removes data when this process dies
 
 	// mu serializes Start, Stop, Kill and Close.
 	mu        sync.Mutex
@@ -32,6 +33,9 @@ type instance struct {
 
 // openInstance locks dir and stops what a crashed process left running there.
 func openInstance(ctx context.Context, name, dir string, portCount int, detached bool) (*instance, error) {
+	if shortTest() {
+		return nil, errShort
+	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, fmt.Errorf("find the directory for %s: %w", name, err)
@@ -85,7 +89,9 @@ func (i *instance) releasePorts() error {
 	return err
 }
 
-func (i *instance) release() error { return errors.Join(i.releasePorts(), i.lock.Unlock()) }
+func (i *instance) release() error {
+	return errors.Join(i.releasePorts(), i.remover.release(), i.lock.Unlock())
+}
 
 // start calls attempt, which launches the processes and waits until they are ready. It retries
 // transient errors, on different ports if no client has seen the address yet.

@@ -7,7 +7,7 @@ import (
 )
 
 // DatabaseURL returns the address of the PostgreSQL server to use.
-func DatabaseURL() (string, error) { return lookup("DATABASE_URL") }
+func DatabaseURL() (string, error) { return lookup(databaseVariable) }
 
 // AMQPURL returns the address of the RabbitMQ server to use.
 func AMQPURL() (string, error) { return lookup("AMQP_URL") }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 const postgreSQLStartLimit = time.Minute
@@ -67,6 +69,12 @@ func (p *PostgreSQL) prepare(ctx context.Context) (fresh bool, err error) {
 	p.instance.data, err = placeData(ctx, p.instance.dir, p.credential)
 	if err != nil {
 		return false, err
+	}
+	if runsTests() && !p.config.Detached { // no later run finds the directory of a killed test
+		p.instance.remover, err = startScript(ctx, removalScript, p.instance.data)
+		if err != nil {
+			return false, err
+		}
 	}
 	return p.initialize(ctx)
 }
@@ -141,10 +149,8 @@ func (p *PostgreSQL) arguments() []string {
 		// A shutdown waits this long for a client that connects meanwhile and sends nothing, such as
 		// a stalled proxy. The default exceeds stopLimit.
 		"authentication_timeout": "15s",
-		// Benchmarks need durable commits. make test disables fsync, because killing a process
-		// does not lose its writes.
-		"fsync":              cmp.Or(os.Getenv("ACKAFTER_FSYNC"), "on"),
-		"synchronous_commit": "on",
+		"fsync":                  fsync(),
+		"synchronous_commit":     "on",
 	}
 	settings["full_page_writes"] = settings["fsync"] // of no use without it
 	maps.Copy(settings, p.config.Settings)
@@ -153,6 +159,16 @@ func (p *PostgreSQL) arguments() []string {
 		args = append(args, "-c", name+"="+settings[name])
 	}
 	return args
+}
+
+// fsync returns the value of that setting. Benchmarks need durable commits. Tests do not, because killing
+// a process does not lose its writes.
+func fsync() string {
+	byDefault := "on"
+	if testmain.Plain() && !testmain.Benchmarking() {
+		byDefault = "off"
+	}
+	return cmp.Or(os.Getenv("ACKAFTER_FSYNC"), byDefault)
 }
 
 func (p *PostgreSQL) cluster() string { return filepath.Join(p.instance.data, "cluster") }

@@ -2,6 +2,7 @@ package servers
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ackafter/ackafter/internal/testutil/embeddedpg"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -72,8 +74,9 @@ func programs() map[string]program {
 // Binary returns the path of an installed program, or a *MissingProgramError. It searches PATH
 // and, for servers, the usual installation directories.
 //
-// In make test it finds only the programs of PostgreSQL, and [Require] leaves a test that needs
-// another, such as a private broker, to make test-all.
+// In make test and plain go test it finds only the programs of PostgreSQL, and [Require] leaves a test
+// that needs another, such as a private broker, to make test-all. Plain go test falls back on the
+// embedded PostgreSQL, which has only initdb and postgres.
 func Binary(name string) (string, error) {
 	known := programs()[name]
 	if testmain.Quick() && known.debian != "postgresql" {
@@ -98,6 +101,12 @@ func Binary(name string) (string, error) {
 	}
 	if path := newestIn(known.directories, name); path != "" {
 		return path, nil
+	}
+	if testmain.Plain() && !shortTest() && (name == "initdb" || name == "postgres") {
+		dir, err := embeddedPrograms()
+		if !errors.Is(err, embeddedpg.ErrNoClone) {
+			return filepath.Join(dir, name), err
+		}
 	}
 	return "", &MissingProgramError{Program: name, Package: cmp.Or(known.debian, name)}
 }

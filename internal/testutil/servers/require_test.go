@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/checkout"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // outcomeRecorder records how a helper stops a test.
@@ -23,6 +24,7 @@ func (r *outcomeRecorder) Fatal(...any)          { r.outcome = "fail"; runtime.G
 func (r *outcomeRecorder) Fatalf(string, ...any) { r.Fatal() }
 
 func TestRequireSkipsOnlyMissingPrerequisitesOutsideCI(t *testing.T) {
+	t.Setenv(testmain.AllVariable, "1") // a quick run does not look for the program
 	_, noProgram := Binary("no-such-program")
 	_, noServer := checkout.Lookup("ACKAFTER_NO_SUCH_URL")
 	require.EqualError(t, noProgram, "no-such-program is not installed (apt install no-such-program; brew install no-such-program)")

@@ -18,7 +18,11 @@ import (
 // started the child ends, and in Go a thread may end at any time.
 const watchdogScript = `read -r _ || kill -s "$1" -- "$2"`
 
-// watchdog is a small shell that ends a server when this process dies, be it
+// removalScript is like watchdogScript, but removes a directory. It does so twice, because the server may
+// still create files while it exits.
+const removalScript = `read -r _ || { rm -rf -- "$1"; sleep 2; rm -rf -- "$1"; }`
+
+// watchdog is a small shell that ends a server, or removes its data, when this process dies, be it
 // by SIGKILL.
 type watchdog struct {
 	cmd   *exec.Cmd
@@ -27,8 +31,11 @@ type watchdog struct {
 
 // startWatchdog guards a process, or a process group by its negative number.
 func startWatchdog(ctx context.Context, target int, signal syscall.Signal) (*watchdog, error) {
-	cmd := exec.CommandContext(context.WithoutCancel(ctx), "/bin/sh", "-c", watchdogScript,
-		"ackafter-watchdog", signalName(signal), strconv.Itoa(target))
+	return startScript(ctx, watchdogScript, signalName(signal), strconv.Itoa(target))
+}
+
+func startScript(ctx context.Context, script string, args ...string) (*watchdog, error) {
+	cmd := exec.CommandContext(context.WithoutCancel(ctx), "/bin/sh", append([]string{"-c", script, "ackafter-watchdog"}, args...)...)
 	cmd.Dir = "/" // It must not keep the caller's directory busy.
 	cmd.SysProcAttr = newSession(nil)
 	input, err := cmd.StdinPipe()

@@ -32,8 +32,8 @@ const (
 // QuickVariable is set for the tests that make test runs.
 const QuickVariable = "ACKAFTER_QUICK"
 
-// Quick reports whether the test runs as part of make test.
-func Quick() bool { return os.Getenv(QuickVariable) != "" }
+// Quick reports whether the test runs as part of make test, or of a [Plain] go test.
+func Quick() bool { return os.Getenv(QuickVariable) != "" || Plain() }
 
 // SkipIfQuick leaves a test, or a further variant of one, to make test-all.
 func SkipIfQuick(t *testing.T) {

@@ -12,9 +12,14 @@ import (
 
 // Need is called from TestMain with the variables of the servers that the package uses. If CI=true
 // and one is unset, it exits with one message instead of failing every test. Otherwise, and with
-// -short, it only parses the flags: each test skips itself if its server is missing.
+// -short, each test finds its server or skips itself.
+//
+// Need parses the flags. In a [Plain] run, it changes the default of -parallel.
 func Need(names ...string) {
 	flag.Parse()
+	if Plain() {
+		setDefault("test.parallel", "8") // the tests mostly wait, so the number of processors is a poor default
+	}
 	if testing.Short() || !checkout.CI() {
 		return
 	}

@@ -32,11 +32,7 @@ func testContext(t *testing.T) context.Context {
 // newDatabase makes a database for one test, since the tools keep their own tables in the schema public.
 func newDatabase(t *testing.T) *pgx.ConnConfig {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs PostgreSQL; -short leaves it out")
-	}
-	url, err := servers.DatabaseURL()
-	servers.Require(t, err)
+	url := servers.RequireShared(t, "DATABASE_URL")
 	cfg, err := pgx.ParseConfig(url)
 	require.NoError(t, err)
 	name := "tools_" + strings.ToLower(rand.Text())

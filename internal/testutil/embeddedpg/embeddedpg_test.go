@@ -1,6 +1,6 @@
 //go:build linux
 
-package local
+package embeddedpg
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/stretchr/testify/require"
 )
 
@@ -19,7 +20,7 @@ func TestTemporaryServerRunsUntilStopped(t *testing.T) {
 		t.Skip("starts a server; -short leaves those out")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	url, stop, err := start(ctx)
+	url, stop, err := Start(ctx)
 	cancel() // it limits the start only
 	require.NoError(t, err)
 	defer stop()
@@ -32,10 +33,10 @@ func TestTemporaryServerRunsUntilStopped(t *testing.T) {
 func TestWithoutTheArchiveTheErrorNamesTheVariable(t *testing.T) {
 	withMirror(t, http.NotFound)
 
-	_, _, err := start(t.Context())
+	_, _, err := Start(t.Context())
 
 	require.ErrorContains(t, err, ".jar answers 404 Not Found")
-	require.ErrorContains(t, explain(t.Context(), err), "Set DATABASE_URL")
+	require.ErrorContains(t, err, "Set DATABASE_URL")
 }
 
 func TestADownloadThatHangsCanBeInterrupted(t *testing.T) {
@@ -46,10 +47,22 @@ func TestADownloadThatHangsCanBeInterrupted(t *testing.T) {
 		<-r.Context().Done()
 	})
 
-	_, _, err := start(ctx)
+	_, _, err := Start(ctx)
 
-	require.Error(t, err)
-	require.ErrorIs(t, explain(ctx, err), context.Canceled)
+	require.ErrorIs(t, err, context.Canceled)
+}
+
+func TestOutsideACloneNothingStarts(t *testing.T) {
+	t.Chdir(t.TempDir())
+
+	_, _, err := Start(t.Context())
+
+	require.ErrorIs(t, err, ErrNoClone)
+}
+
+func responds(ctx context.Context, url string) bool {
+	conn, err := pgconn.Connect(ctx, url)
+	return err == nil && conn.Close(ctx) == nil
 }
 
 // withMirror directs the download to mirror, with an empty cache.

@@ -1,11 +1,11 @@
 //go:build unix
 
-package local
+package embeddedpg
 
 import (
 	"os/exec"
 	"syscall"
 )
 
-// newProcessGroup keeps Ctrl-C from reaching cmd, because the example needs its database to shut down.
+// newProcessGroup keeps Ctrl-C from reaching cmd, because the caller needs its database to shut down.
 func newProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }

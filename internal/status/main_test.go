@@ -1,0 +1,12 @@
+package status_test
+
+import (
+	"testing"
+
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
+)
+
+func TestMain(m *testing.M) {
+	testmain.Need("DATABASE_URL")
+	m.Run()
+}
