@@ -15,14 +15,16 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 )
 
-func messageNotFound(id string, hints ...string) error {
-	return &httpError{http.StatusNotFound, "No message has the ID “" + plaintext.Short(id, 100) + "”", strings.Join(append(hints, operator.Unknown), "\n\n")}
+func (h *Handler) messageNotFound(ctx context.Context, subscriber, id string, hints ...string) error {
+	paragraphs := append([]string{operator.WhyUnknown(ctx, h.pool, h.cfg.Schema, subscriber, id)}, hints...)
+	return &httpError{http.StatusNotFound, "No message has the ID “" + plaintext.Short(id, 100) + "”", strings.Join(paragraphs, "\n\n")}
 }
 
 func (h *Handler) find(w http.ResponseWriter, r *http.Request) error {
 	id := r.URL.Query().Get("id")
 	found, err := h.store.Find(r.Context(), id)
-	if bare := strings.Trim(id, " \t\r\n\"'"); len(found) == 0 && bare != id { // pasted from a log with quotes or spaces
+	bare := strings.Trim(id, " \t\r\n\"'")
+	if len(found) == 0 && bare != id { // pasted from a log with quotes or spaces
 		found, err = h.store.Find(r.Context(), bare)
 	}
 	var warnings []string
@@ -38,7 +40,7 @@ func (h *Handler) find(w http.ResponseWriter, r *http.Request) error {
 	case err != nil:
 		return err
 	case len(found) == 0:
-		return messageNotFound(id, warnings...)
+		return h.messageNotFound(r.Context(), "", bare, warnings...)
 	case len(found) == 1:
 		return redirect(w, link("message", nil, "subscriber", found[0].Subscriber, "id", found[0].ID))
 	}
@@ -74,7 +76,7 @@ func (h *Handler) lookup(r *http.Request) (failures.Record, error) {
 	}
 	record, err := h.store.Lookup(r.Context(), query.Get("subscriber"), query.Get("id"))
 	if err == nil && record.State == failures.StateUnknown && len(record.Actions) == 0 {
-		err = messageNotFound(record.ID)
+		err = h.messageNotFound(r.Context(), record.Subscriber, record.ID)
 	}
 	return record, err
 }

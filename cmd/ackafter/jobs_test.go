@@ -85,7 +85,33 @@ func TestMissedNightsRunOnce(t *testing.T) {
 	history := s.run(0, "history")
 	require.Regexp(t, `on-call +dismiss .*invoices-`+night(-3)+`.*moved`, history)
 	require.Regexp(t, `on-call +run .*invoices-`+night(-1), history)
-	s.requireOutput(0, "status", "job poll, 9") // a frequent job is listed without a warning
+
+	// The frequent job has skipped ticks too, but gets neither a warning nor a line of its own.
+	status := s.run(0, "status")
+	require.Contains(t, status, "`ackafter jobs` lists skipped ticks")
+	require.NotContains(t, status, "job poll")
+	s.run(0, "jobs dismiss poll --note obsolete --yes")
+	require.NotContains(t, s.run(0, "status"), "skipped ticks")
+}
+
+func TestMessageExplainsATickThatHasNotRun(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.MustExec(t, `insert into %s.periodic_jobs (subscriber_id, name, written_until, catch_up, skipped)
+values ('jobs', 'tax-report', now() + '1 hour', '1 hour', '{2025-01-01T06:00:00Z,2025-01-02T06:00:00.5Z}')`)
+	const first, second = "message show tax-report-2025-01-01T06:00:00Z", "message show tax-report-2025-01-02T06:00:00.5Z"
+	s.requireOutput(1, first, "skipped this tick")
+	s.requireOutput(1, second+" --subscriber jobs", "skipped this tick")
+	require.NotContains(t, s.run(1, first), "dead-letter")
+	require.NotContains(t, s.run(1, first+" --subscriber mail"), "tick")
+	require.NotContains(t, s.run(1, "message show receipt-2025-01-01T06:00:00Z"), "tick")
+	require.NotContains(t, s.run(1, "message show tax-report-2025-99-01T06:00:00Z"), "tick")
+	s.requireOutput(1, "message show tax-report-2024-01-01T06:00:00Z", "skipped without being listed")
+
+	s.run(0, "jobs dismiss tax-report --note filed --yes --at 2025-01-01T06:00:00Z")
+	s.requireOutput(1, first, "dismissed this tick")
+	s.requireOutput(0, first+" --subscriber jobs", "dismissed this tick")
+	s.run(0, "jobs run tax-report --yes")
+	s.requireOutput(0, second+" --subscriber jobs", "queued this tick")
 }
 
 func TestFailedOrDiscardedTickIsNoSuccess(t *testing.T) {

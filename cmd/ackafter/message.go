@@ -27,10 +27,10 @@ func subscriberFlag(c *invocation) *string {
 }
 
 // unknownIDError means that no table has a message with this ID.
-type unknownIDError string
+type unknownIDError struct{ id, causes string }
 
-func (id unknownIDError) Error() string {
-	return fmt.Sprintf("no message has the ID %.100q. %s", string(id), operator.Unknown)
+func (e unknownIDError) Error() string {
+	return fmt.Sprintf("no message has the ID %.100q. %s", e.id, e.causes)
 }
 
 // findMatches returns id and its mismatches for one subscriber, or for all if subscriber is empty.
@@ -62,7 +62,7 @@ func findRecords(ctx context.Context, c *invocation, subscriber, id string) ([]f
 	}
 	if len(records) == 0 {
 		c.noteNameAsID(ctx)
-		return nil, unknownIDError(id)
+		return nil, unknownIDError{id, operator.WhyUnknown(ctx, c.pool, c.schema, subscriber, id)}
 	}
 	return records, nil
 }
@@ -170,6 +170,9 @@ func printRecord(t *printer, r failures.Record) {
 		}
 	} else {
 		t.linef("%s: %s", r.ID, operator.State(r.State))
+	}
+	if decision := operator.TickDecision(r); decision != "" {
+		t.row(decision)
 	}
 	for _, fact := range operator.Facts(r) {
 		t.row("", fact.Name, fact.Value)
