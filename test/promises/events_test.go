@@ -6,8 +6,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,6 +33,7 @@ func TestEventsFollowTheCommit(t *testing.T) {
 	runOnBothBrokers(t, "killed after publishing", killedAfterPublishing)
 	runOnBothBrokers(t, "cannot be published", cannotBePublished)
 	run(t, "full queue/RabbitMQ", fullQueue)
+	run(t, "outgoing webhooks", outgoingWebhooks)
 }
 
 // publishing publishes the events of the outbox. It retries a failed event only when the test says so.
@@ -187,4 +191,29 @@ func fullQueue(t *testing.T, f *fixture) {
 	f.write(small, numbered(4)...)
 	f.start("publishing").AwaitOutput("paused")
 	poll.Equal(t, "all events arrive", numbered(4), func() []string { return slices.Sorted(slices.Values(f.received(small))) })
+}
+
+// The receiver of webhooks fails in several ways before it accepts any.
+func outgoingWebhooks(t *testing.T, f *fixture) {
+	statuses := []int{http.StatusInternalServerError, http.StatusBadRequest, http.StatusFound, http.StatusOK, http.StatusOK}
+	ids := make(chan string, len(statuses))
+	var requests atomic.Int32
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if i := int(requests.Add(1)) - 1; i < len(statuses) {
+			ids <- r.Header.Get("Webhook-Id")
+			w.WriteHeader(statuses[i])
+		}
+	}))
+	t.Cleanup(receiver.Close)
+	f.settings.ReceiverURL = receiver.URL
+	for _, id := range []string{"paid", "refunded"} {
+		f.writeEvent(outbox.Event{ID: id, Topic: "payments", Key: "alice", Body: []byte("{}")})
+	}
+	f.start("publishing")
+	f.retryUntil("both are delivered", func() bool { return f.count("outbox") == 0 && len(f.setAside()) == 0 })
+
+	require.Len(t, ids, len(statuses))
+	for _, want := range []string{"paid", "paid", "paid", "paid", "refunded"} {
+		require.Equal(t, want, <-ids)
+	}
 }

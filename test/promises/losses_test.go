@@ -101,6 +101,9 @@ var bugs = map[string]func(context.Context, pgx.Tx) error{
 		_, _ = tx.Exec(ctx, "select 1/0")
 		return nil
 	},
+	"unknown type": func(ctx context.Context, tx pgx.Tx) error {
+		return consumer.Mux[pgx.Tx]{}.Handle(ctx, tx, &consumer.Message{Type: "payment.disputed"})
+	},
 	"invalid JSON": func(ctx context.Context, tx pgx.Tx) error {
 		handler := consumer.JSON(func(context.Context, pgx.Tx, struct{ Cents int }) error { return nil })
 		return handler.Handle(ctx, tx, &consumer.Message{Body: []byte(`{"Cents": "many"}`)})
