@@ -29,6 +29,19 @@ func TestRenderWhatJSONCannotExpress(t *testing.T) {
 	}
 }
 
+// consumer.HeaderID stores a header's text. This is the text of earlier releases, built with Go 1.26.
+func TestNestedHeaderIsTheSameWithEveryGo(t *testing.T) {
+	header := amqp.Table{
+		"b\xfe": []any{"\xff\ufffd\xef\xbf", `\ufffd`, "<\u2028\b\x00\x7f\"é", ""},
+		"a":     []any{nil, true, int16(-1), []byte{0xff}, []byte(nil), amqp.Table(nil), []any(nil), 1e21},
+	}
+	want := `{"a":[null,true,-1,"/w==",null,{},[],1e+21],` +
+		`"b\ufffd":["\ufffd` + "\ufffd" + `\ufffd\ufffd","\\ufffd","<\u2028\b\u0000` + "\x7f" + `\"é",""]}`
+	if got := string(renderValue(header)); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 // Any delivery can be converted to a message and then to a dead letter.
 func FuzzDelivery(f *testing.F) {
 	f.Add("id", "type", []byte("body"), []byte("\x01\x04text\x04more\x02\x03raw\x01\xff"))
