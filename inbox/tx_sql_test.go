@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
@@ -34,6 +35,20 @@ func TestSQLKeepsTheGuards(t *testing.T) {
 	b.requireIdle()
 	require.Nil(t, inbox.SQL(nil))
 	require.Nil(t, inbox.SQLBatch(nil))
+}
+
+func TestSQLScansAnArrayOnlyThroughAScanner(t *testing.T) {
+	b := newFixture(t, inbox.Config{})
+	scan := func(destination any) error {
+		_, err := b.process(inbox.SQLBatch(func(ctx context.Context, tx *stdsql.Tx, _ []*consumer.Message) error {
+			return tx.QueryRowContext(ctx, "select array['new', 'gift']").Scan(destination)
+		}).HandleBatch, message("a", ""))
+		return err
+	}
+	var tags []string
+	require.ErrorContains(t, scan(&tags), "unsupported Scan")
+	require.NoError(t, scan(pgtype.NewMap().SQLScanner(&tags)))
+	require.Equal(t, []string{"new", "gift"}, tags)
 }
 
 func TestExecOne(t *testing.T) {
