@@ -1,4 +1,5 @@
-// Package echokeys is echo v4 middleware for package idempotency. See the module's README.md.
+// Package echokeys is echo v4 middleware for package idempotency. See the module's README.md. For echo v5, use
+// the module echo5keys.
 //
 // If outer middleware replaces the context with your own type, register Recover outside of [Middleware]. Inside, it
 // would hide a panic that follows a written success, and the request would commit.
