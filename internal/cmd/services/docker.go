@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/testutil/checkout"
 )
 
 const (
@@ -54,19 +56,36 @@ func (c containers) write(set string) error {
 
 // startContainers starts the missing services with Docker. It returns the started servers and the
 // services to run natively, which is all of them if Docker is unavailable or fails.
-func (p *provider) startContainers(ctx context.Context, set string, missing []service) ([]provided, []service) {
+//
+// Local programs have other versions than the containers, so a job in CI would pass without testing its own.
+// There, a failure is an error, and so is the lack of Docker if the job has selected a version.
+func (p *provider) startContainers(ctx context.Context, set string, missing []service) ([]provided, []service, error) {
 	if !dockerAvailable(ctx) {
-		return nil, missing
+		if variable := selectedVersion(); variable != "" && checkout.CI() {
+			return nil, nil, fmt.Errorf("%s selects a container, but Docker is unavailable: start Docker, or unset the variable", variable)
+		}
+		return nil, missing, nil
 	}
 	started, err := p.composeUp(ctx, set, missing)
-	if err != nil {
-		p.logf("Docker failed to start the servers; trying local programs: %v", err)
-		if err := p.stopContainers(context.WithoutCancel(ctx), set); err != nil {
-			p.logf("%v", err)
-		}
-		return nil, missing
+	if err == nil {
+		return started, nil, nil
 	}
-	return started, nil
+	err = errors.Join(err, p.stopContainers(context.WithoutCancel(ctx), set))
+	if checkout.CI() {
+		return nil, nil, fmt.Errorf("start the containers (CI=true forbids using local programs instead): %w", err)
+	}
+	p.logf("Docker failed to start the servers; trying local programs: %v", err)
+	return nil, missing, nil
+}
+
+// selectedVersion returns the name of a variable that is set and selects an image in compose.yaml, or "".
+func selectedVersion() string {
+	for _, variable := range []string{"POSTGRES_VERSION", "RABBITMQ_VERSION"} {
+		if os.Getenv(variable) != "" {
+			return variable
+		}
+	}
+	return ""
 }
 
 func dockerAvailable(ctx context.Context) bool {

@@ -76,7 +76,10 @@ func (p *provider) provide(ctx context.Context, set string, detached bool) ([]pr
 	var native []service
 	if len(missing) > 0 {
 		var started []provided
-		started, native = p.startContainers(ctx, set, missing)
+		started, native, err = p.startContainers(ctx, set, missing)
+		if err != nil {
+			return nil, err
+		}
 		found = append(found, started...)
 	}
 	if err := p.install(ctx, native); err != nil {

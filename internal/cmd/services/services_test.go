@@ -58,6 +58,8 @@ func newProvider(t *testing.T, docker string, pingErr error) (*provider, *int) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", path)
+	t.Setenv("POSTGRES_VERSION", "")
+	t.Setenv("RABBITMQ_VERSION", "")
 	started := new(int)
 	return &provider{root: t.TempDir(), services: []service{fakeService{started: started, pingErr: pingErr}}, progress: io.Discard}, started
 }
@@ -143,8 +145,25 @@ case "$*" in *" port fake 1234") echo 127.0.0.1:4321 ;; esac
 	}
 }
 
+const failingDocker = `case "$*" in *" up "*) echo "no image" >&2; exit 1 ;; esac`
+
+func TestCIUsesNoOtherVersion(t *testing.T) {
+	t.Setenv("CI", "true")
+	p, started := newProvider(t, failingDocker, nil)
+	_, err := p.provide(t.Context(), p.state("up"), false)
+	require.ErrorContains(t, err, "no image")
+	require.Zero(t, *started)
+
+	p, started = newProvider(t, noDocker, nil)
+	t.Setenv("POSTGRES_VERSION", "13")
+	_, err = p.provide(t.Context(), p.state("up"), false)
+	require.ErrorContains(t, err, "POSTGRES_VERSION selects a container")
+	require.Zero(t, *started)
+}
+
 func TestProvideFallsBackFromDocker(t *testing.T) {
-	p, started := newProvider(t, `case "$*" in *" up "*) echo "no image" >&2; exit 1 ;; esac`, nil)
+	t.Setenv("CI", "")
+	p, started := newProvider(t, failingDocker, nil)
 	var progress strings.Builder
 	p.progress = &progress
 	found, err := p.provide(t.Context(), p.state("up"), false)
