@@ -25,5 +25,5 @@ jobs:
   newest-dependencies:
     uses: ./.github/workflows/debian.yml
     with:
-      command: export GOTOOLCHAIN=auto && tools/each-module go get -u -t ./... && tools/each-module go mod tidy && make test-all
+      command: make test-newest
       timeout-minutes: 180
