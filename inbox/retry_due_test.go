@@ -19,7 +19,6 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 // dueRetries is a backlog in failed_messages with the IDs 0, 1, 2 and so on.
@@ -105,31 +104,4 @@ func TestDueRetriesSkipPausedTopics(t *testing.T) {
 	require.Equal(t, 12, d.Int(t, `select count(*) from %s.failed_messages where topic = '1' and next_attempt_at < failed_at`), "rows were not touched")
 	r.Resume("1")
 	d.awaitLeft(0)
-}
-
-// BenchmarkCompareRetryWorkers times the beginning of a backlog of retries whose handler takes 10 ms.
-func BenchmarkCompareRetryWorkers(b *testing.B) {
-	rate := func(workers, n int) float64 {
-		d, done := newDueRetries(b, 1000, "i"), make(chan struct{})
-		var handled atomic.Int64
-		began := sync.OnceValue(time.Now)
-		r := d.start(workers, func(context.Context, *consumer.Message) error {
-			began()
-			time.Sleep(10 * time.Millisecond)
-			if handled.Add(1) == int64(n) {
-				close(done)
-			}
-			return nil
-		})
-		defer r.Pause()
-		select {
-		case <-done:
-		case <-time.After(3 * time.Minute):
-			b.Fatalf("only %d of %d retries ran", handled.Load(), n)
-		}
-		return float64(n) / time.Since(began()).Seconds()
-	}
-	turns.Compare(b, 8,
-		turns.Contender{Name: "one", Turn: func() float64 { return rate(1, 50) }},
-		turns.Contender{Name: "eight", Turn: func() float64 { return rate(8, 400) }})
 }

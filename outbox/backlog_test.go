@@ -22,8 +22,7 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
-// The server's statistics must show that the work per batch does not grow with the number of dead
-// rows. BenchmarkCompareOpenTransaction measures the throughput.
+// The server's statistics must show that the work per batch does not grow with the number of dead rows.
 func TestLongTransactionDoesNotSlowDispatch(t *testing.T) {
 	s := newFixture(t)
 	_, err := s.open().Exec(t.Context(), "select pg_current_xact_id()")

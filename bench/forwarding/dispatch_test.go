@@ -39,45 +39,6 @@ func BenchmarkCompareDispatcherByHand(b *testing.B) {
 	turns.Compare(b, rounds, turns.Contender{Name: "by-hand", Turn: s.byHand}, s.dispatchers("dispatcher", 1))
 }
 
-func BenchmarkCompareFourDispatchers(b *testing.B) {
-	s := newFixture(b)
-	s.prepare(backlog)
-	turns.Compare(b, rounds, s.dispatchers("one", 1), s.dispatchers("four", 4))
-}
-
-// At least 300,000 events have passed one table since a transaction began that is still open. The other is
-// truncated before each round, since that transaction keeps vacuum from cleaning any table.
-func BenchmarkCompareOpenTransaction(b *testing.B) {
-	const events = 30_000
-	running := func(s *fixture) func() float64 {
-		s.prepare(events)
-		confirmed := make(chan int, events)
-		d := s.dispatcher(1, confirmed)
-		b.Cleanup(start(b, d))
-		return func() float64 {
-			s.refill()
-			d.Wake()
-			return rate(b, events, confirmed)
-		}
-	}
-	bloated, clean := newFixture(b), newFixture(b)
-	onBloated, onClean := running(bloated), running(clean)
-	tx, err := bloated.Begin(b.Context())
-	must(b, err)
-	defer func() { must(b, tx.Rollback(b.Context())) }()
-	_, err = tx.Exec(b.Context(), "select pg_current_xact_id()")
-	must(b, err)
-	for range 300_000/events - 1 { // the warm-up round adds the rest
-		onBloated()
-	}
-	turns.Compare(b, rounds,
-		turns.Contender{Name: "clean", Turn: func() float64 {
-			clean.MustExec(b, "truncate %s.outbox")
-			return onClean()
-		}},
-		turns.Contender{Name: "open-transaction", Turn: onBloated})
-}
-
 // byHand is a dispatcher written with pgx and kafka-go, without failure handling.
 func (s *fixture) byHand() float64 {
 	s.MustExec(s.b, "truncate %s.outbox")
