@@ -37,6 +37,25 @@ func TestContests(t *testing.T) {
 	}
 }
 
+// Each Go benchmark must run, and report the cases that its contest compares.
+func TestParts(t *testing.T) {
+	testmain.SkipUnlessFull(t)
+	for _, variable := range []string{"DATABASE_URL", "AMQP_URL", "KAFKA_BROKERS"} {
+		servers.RequireShared(t, variable)
+	}
+	for _, h := range selectHeats(options{parts: true, rounds: turns.MinRounds}) {
+		t.Run(h.contest.name, func(t *testing.T) {
+			result, err := measurePart(t.Context(), h)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if result.Rounds != turns.MinRounds || len(result.Ratios) != len(h.contest.comparisons) {
+				t.Errorf("got %d rounds and the ratios %v, want %d and %v", result.Rounds, result.Ratios, turns.MinRounds, h.contest.comparisons)
+			}
+		})
+	}
+}
+
 func testHeat(t *testing.T, h heat) {
 	servers.RequireShared(t, map[string]string{"rabbitmq": "AMQP_URL", "kafka": "KAFKA_BROKERS", noBroker: "DATABASE_URL"}[h.broker])
 	db, err := openDatabase(t.Context())
@@ -69,7 +88,7 @@ func testHeat(t *testing.T, h heat) {
 
 func TestContestsNameExistingCases(t *testing.T) {
 	t.Parallel()
-	for _, c := range allContests() {
+	for _, c := range consumerContests() {
 		for _, q := range c.comparisons {
 			if !slices.Contains(caseNames(), q.name) || !slices.Contains(caseNames(), q.baseline) {
 				t.Errorf("%s compares %s with %s, and one of them does not exist", c.name, q.name, q.baseline)

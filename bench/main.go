@@ -8,6 +8,9 @@
 // bench/results.json, and in the manual's tables and charts, as soon as it ends. That needs a checkout
 // without uncommitted code. A contest that fails does not stop the others. With -redraw, the program
 // measures nothing, and only updates the manual.
+//
+// With -parts, as in make bench-parts, it measures the outbox, idempotency keys and webhooks instead.
+// Each of those contests is a Go benchmark, whose cases share a process.
 package main
 
 import (
@@ -28,7 +31,7 @@ type options struct {
 	contests, brokers, cases []string
 	rounds                   int
 	scale                    float64
-	write, redraw            bool
+	parts, write, redraw     bool
 	profiles                 string
 }
 
@@ -67,11 +70,15 @@ func parseOptions(args []string) (options, error) {
 	list(&o.cases, "cases", "only these cases", caseNames())
 	flags.IntVar(&o.rounds, "rounds", 0, "turns per case; zero means the contest's own number")
 	flags.Float64Var(&o.scale, "scale", 1, "factor for the number of messages per turn, and of old records")
+	flags.BoolVar(&o.parts, "parts", false, "measure the outbox, idempotency keys and webhooks instead of consumers")
 	flags.BoolVar(&o.write, "write", false, "save the results in bench/results.json and in the manual")
 	flags.BoolVar(&o.redraw, "redraw", false, "measure nothing, and update the manual from bench/results.json")
 	flags.StringVar(&o.profiles, "cpuprofile", "", "write a CPU profile of each case to this directory")
 	if err := flags.Parse(args); err != nil {
 		return o, err
+	}
+	if o.parts && (len(o.cases) > 0 || o.scale != 1 || o.profiles != "") {
+		return o, errors.New("-cases, -scale and -cpuprofile do not apply to -parts: run the contest's Go benchmark, as bench/README.md shows")
 	}
 	if o.write && len(o.cases) > 0 {
 		return o, errors.New("-write would remove the other cases from the manual: select with -contests instead of -cases")
@@ -89,7 +96,7 @@ func parentMain(ctx context.Context, args []string) error {
 	}
 	heats := selectHeats(o)
 	if len(heats) == 0 {
-		return errors.New("no contest has that combination of cases and brokers")
+		return errors.New("no contest has that combination of -parts, -contests, -cases and -brokers")
 	}
 	var commit string
 	if o.write {
@@ -132,7 +139,7 @@ func runHeat(ctx context.Context, db *database, h heat, s setup, write bool) err
 		return err
 	}
 	result.Setup = s
-	fmt.Printf("\n%s, %d rounds in %v, load average %.0f\n%s", h, h.rounds, time.Since(began).Round(time.Second), result.Load, result.text())
+	fmt.Printf("\n%s, %d rounds in %v, load average %.0f\n%s", h, result.Rounds, time.Since(began).Round(time.Second), result.Load, result.text())
 	if !write {
 		return nil
 	}

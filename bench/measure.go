@@ -19,10 +19,13 @@ const (
 	turnPause = 10 * time.Millisecond
 )
 
-// measure runs the cases of a heat in turns, and audits their effects.
+// measure runs the cases of a heat in turns, and audits the effects of consumers.
 func measure(ctx context.Context, db *database, h heat) (result heatResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, heatTimeout)
 	defer cancel()
+	if h.contest.isPart() {
+		return measurePart(ctx, h)
+	}
 	if h.contest.comparesCost() {
 		if err := db.checkLocal(ctx); err != nil {
 			return result, err

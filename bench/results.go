@@ -27,7 +27,7 @@ type heatResult struct {
 
 type caseResult struct {
 	Name      string         `json:"name"`
-	Turn      int            `json:"messages_per_turn"`
+	Turn      int            `json:"messages_per_turn,omitzero"`
 	PerSecond turns.Estimate `json:"messages_per_second,omitzero"`
 	// ServerMicros replaces PerSecond in a contest that compares cost.
 	ServerMicros turns.Estimate `json:"server_cpu_microseconds_per_message,omitzero"`
@@ -63,6 +63,10 @@ func newHeatResult(h heat, figures turns.Rates, usages map[string]usage) heatRes
 func (r heatResult) text() string {
 	var b strings.Builder
 	for _, c := range r.Cases {
+		if c.usage == (usage{}) { // the contest of a part measures only rates
+			fmt.Fprintf(&b, "  %-22s %14s a second\n", c.Name, c.rate())
+			continue
+		}
 		fmt.Fprintf(&b, "  %-22s %20s  %6.3f trips  %6.3f statements  %5.0f bytes of WAL  %4.0f bytes on disk\n",
 			c.Name, c.mainFigure(), c.Trips, c.Statements, c.WAL, c.Disk)
 		if c.DelayMillis > 0 {
@@ -150,6 +154,15 @@ func loadResults() (results, error) {
 // of returns the results of one contest.
 func (all results) of(contest string) results {
 	return slices.DeleteFunc(slices.Clone(all), func(r heatResult) bool { return r.Contest != contest })
+}
+
+// ofEach returns the results of several contests.
+func (all results) ofEach(contests []contest) results {
+	var selected results
+	for _, c := range contests {
+		selected = append(selected, all.of(c.name)...)
+	}
+	return selected
 }
 
 // findRatio returns the ratio with a name such as "app-1 / hand".

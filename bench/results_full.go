@@ -8,8 +8,11 @@ import (
 
 // fullBlocks returns the blocks of bench/README.md, which have the names of the cases and the confidence intervals.
 func fullBlocks(all results) map[string]string {
-	blocks := map[string]string{"setup": renderSetup(all)}
-	for _, c := range allContests() {
+	blocks := map[string]string{
+		"setup": renderSetup(all.ofEach(consumerContests())),
+		"parts": renderParts(all.ofEach(partContests())),
+	}
+	for _, c := range consumerContests() {
 		blocks[c.name] = renderContest(c, all.of(c.name))
 	}
 	return blocks
@@ -55,6 +58,20 @@ func renderContest(c contest, heats results) string {
 		cases = costTable(heats)
 	}
 	return ratios.markdown("Ratio") + cases.markdown("Case") + "\n" + renderConditions(heats) + "\n\n"
+}
+
+// renderParts puts all contests of the parts into one table.
+func renderParts(heats results) string {
+	var t table
+	for _, r := range heats {
+		for _, q := range r.Ratios {
+			name, baseline, _ := strings.Cut(q.Name, " / ")
+			t.set(q.Name, "Ratio", q.Ratio.String())
+			t.set(q.Name, "Case, per second", heats.figure(r.Broker, name, caseResult.rate))
+			t.set(q.Name, "Baseline, per second", heats.figure(r.Broker, baseline, caseResult.rate))
+		}
+	}
+	return t.markdown("Case / baseline") + "\n" + renderConditions(heats) + "\n" + renderSetup(heats) + "\n"
 }
 
 // rateTable has the counts of the last broker only, because they hardly depend on the broker.

@@ -54,7 +54,7 @@ func TestManualMatchesTheSavedResults(t *testing.T) {
 	}
 	for name, text := range generated {
 		if strings.Contains(text, notMeasured) {
-			t.Errorf("%s has a figure that %s lacks: correct its name, or run make bench", name, resultsPath)
+			t.Errorf("%s has a figure that %s lacks: correct its name, or run make bench or make bench-parts", name, resultsPath)
 		}
 	}
 }

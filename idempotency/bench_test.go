@@ -77,9 +77,9 @@ func BenchmarkCompareRequests(b *testing.B) {
 		insert into %s.accounts select generate_series(0, 9999), 0`)
 	move := s.SQL(`update %s.accounts set balance = balance + $2 where id = $1`)
 	var next atomic.Int64
-	b.Run("insert", func(b *testing.B) { compare(b, s, s.pay) })
+	b.Run("insert", func(b *testing.B) { compare(b, s, "insert", s.pay) })
 	b.Run("transfer", func(b *testing.B) {
-		compare(b, s, func(tx pgx.Tx, w http.ResponseWriter, r *http.Request) {
+		compare(b, s, "transfer", func(tx pgx.Tx, w http.ResponseWriter, r *http.Request) {
 			for _, amount := range []int{-10, 10} {
 				_, err := tx.Exec(r.Context(), move, next.Add(1)%10000, amount)
 				assert.NoError(b, err)
@@ -89,7 +89,7 @@ func BenchmarkCompareRequests(b *testing.B) {
 	})
 }
 
-func compare(b *testing.B, s *shop, h handler) {
+func compare(b *testing.B, s *shop, work string, h handler) {
 	const rounds, requests = 20, 300
 	plain, keyed := httptest.NewServer(withoutKeys(s.Pool, h)), httptest.NewServer(s.handle(config{}, h))
 	defer plain.Close()
@@ -114,8 +114,8 @@ func compare(b *testing.B, s *shop, h handler) {
 			return requests / time.Since(began).Seconds()
 		}}
 	}
-	turns.Compare(b, rounds, contender("plain", plain.URL, newKeys), contender("keys", keyed.URL, newKeys),
-		contender("replay", keyed.URL, func() []string { return known }))
+	turns.Compare(b, rounds, contender(work, plain.URL, newKeys), contender(work+"-key", keyed.URL, newKeys),
+		contender(work+"-replay", keyed.URL, func() []string { return known }))
 	for name, all := range took {
 		b.ReportMetric(percentile(all, 50), name+"-p50-ms")
 		b.ReportMetric(percentile(all, 99), name+"-p99-ms")

@@ -2,6 +2,7 @@ package webhook
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -15,28 +16,18 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"crypto/rand"
-
+	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/checkout"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-
-	amqp "github.com/rabbitmq/amqp091-go"
-
-	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
-
-// compare runs two functions that return a rate in turns.
-func compare(b *testing.B, rounds int, baseline string, ours, theirs func() float64) {
-	b.Helper()
-	turns.Compare(b, rounds, turns.Contender{Name: baseline, Turn: theirs}, turns.Contender{Name: "webhook", Turn: ours})
-}
 
 func benchBody() string { return `{"text": "` + strings.Repeat(rand.Text(), 39) + `"}` } // 1 KiB
 
@@ -70,7 +61,9 @@ func BenchmarkCompareWebhookStore(b *testing.B) {
 			return float64(stored.Load()) / time.Since(began).Seconds()
 		}
 	}
-	compare(b, 20, "bare", round(ours), round(bare))
+	turns.Compare(b, 20,
+		turns.Contender{Name: "bare-endpoint", Turn: round(bare)},
+		turns.Contender{Name: "endpoint", Turn: round(ours)})
 }
 
 // The same runner drains a backlog from the table and from a durable classic queue.
@@ -90,7 +83,9 @@ func BenchmarkCompareWebhookWork(b *testing.B) {
 					return drainRate(b, s.db, source, size.batch, size.backlog)
 				}
 			}
-			compare(b, 12, "rabbitmq", round(s.Endpoint, s.publish), round(rabbitQueue(b, s.db.Schema, s.cfg.Prefetch)))
+			turns.Compare(b, 12,
+				turns.Contender{Name: fmt.Sprint("rabbitmq-", size.batch), Turn: round(rabbitQueue(b, s.db.Schema, s.cfg.Prefetch))},
+				turns.Contender{Name: fmt.Sprint("webhook-", size.batch), Turn: round(s.Endpoint, s.publish)})
 		})
 	}
 }

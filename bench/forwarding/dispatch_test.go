@@ -9,34 +9,32 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	kafkago "github.com/segmentio/kafka-go"
 
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
 const (
 	backlog = 48_000
-	rounds  = 20
+	rounds  = 12
 )
 
-// dispatchers publish a backlog, each one batch at a time.
-func (s *fixture) dispatchers(name string, n int) turns.Contender {
-	return turns.Contender{Name: name, Turn: func() float64 {
-		s.MustExec(s.b, "truncate %s.outbox")
-		s.refill()
-		confirmed := make(chan int, backlog)
-		var all []consumer.Runnable
-		for range n {
-			all = append(all, s.dispatcher(1, confirmed))
-		}
-		defer start(s.b, all...)()
-		return rate(s.b, backlog, confirmed)
-	}}
-}
-
-func BenchmarkCompareDispatcherByHand(b *testing.B) {
+// BenchmarkCompareDispatch publishes a backlog from PostgreSQL to Kafka.
+func BenchmarkCompareDispatch(b *testing.B) {
 	s := newFixture(b)
 	s.prepare(backlog)
-	turns.Compare(b, rounds, turns.Contender{Name: "by-hand", Turn: s.byHand}, s.dispatchers("dispatcher", 1))
+	turns.Compare(b, rounds,
+		turns.Contender{Name: "hand-dispatcher", Turn: s.byHand},
+		turns.Contender{Name: "watermill-forwarder", Turn: s.startWatermill()},
+		turns.Contender{Name: "dispatcher", Turn: s.byDispatcher})
+}
+
+// byDispatcher publishes one batch at a time, as byHand does.
+func (s *fixture) byDispatcher() float64 {
+	s.MustExec(s.b, "truncate %s.outbox")
+	s.refill()
+	confirmed := make(chan int, backlog)
+	stop := start(s.b, s.dispatcher(confirmed))
+	defer stop()
+	return rate(s.b, backlog, confirmed)
 }
 
 // byHand is a dispatcher written with pgx and kafka-go, without failure handling.

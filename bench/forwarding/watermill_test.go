@@ -1,7 +1,6 @@
 package forwarding
 
 import (
-	"testing"
 	"time"
 
 	"github.com/IBM/sarama"
@@ -10,23 +9,21 @@ import (
 	wsql "github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql"
 	"github.com/ThreeDotsLabs/watermill/components/forwarder"
 	"github.com/ThreeDotsLabs/watermill/message"
-
-	"github.com/ackafter/ackafter/internal/testutil/turns"
 )
 
+// startWatermill starts a forwarder, and returns the function that measures one turn.
 // Watermill reads batches as large as ours. Its forwarder publishes one message at a time.
-func BenchmarkCompareWatermillForwarder(b *testing.B) {
+func (s *fixture) startWatermill() (turn func() float64) {
 	const events = 1000
-	s := newFixture(b)
-	s.prepare(backlog)
+	b := s.b
 	schema := wsql.DefaultPostgreSQLSchema{SubscribeBatchSize: 1000, GenerateMessagesTableName: func(string) string { return s.Table("watermill") }}
 	confirmed := make(chan int, events)
-	defer start(b, s.forwarder(schema, confirmed))()
+	b.Cleanup(start(b, s.forwarder(schema, confirmed)))
 	table, err := wsql.NewPublisher(wsql.BeginnerFromPgx(s.Pool), wsql.PublisherConfig{SchemaAdapter: schema}, nil)
 	must(b, err)
 	writer := forwarder.NewPublisher(table, forwarder.PublisherConfig{ForwarderTopic: "outbox"})
 
-	forward := func() float64 {
+	return func() float64 {
 		var ms []*message.Message
 		for _, e := range s.events(events) {
 			m := message.NewMessage(watermill.NewUUID(), e.Body)
@@ -37,7 +34,6 @@ func BenchmarkCompareWatermillForwarder(b *testing.B) {
 		rate(b, 1, confirmed) // its wait for the next poll does not count
 		return rate(b, events-1, confirmed)
 	}
-	turns.Compare(b, rounds, turns.Contender{Name: "watermill", Turn: forward}, s.dispatchers("dispatcher", 1))
 }
 
 func (s *fixture) forwarder(schema wsql.SchemaAdapter, confirmed chan<- int) *forwarder.Forwarder {

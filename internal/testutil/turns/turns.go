@@ -8,7 +8,6 @@ package turns
 import (
 	"fmt"
 	"math/rand/v2"
-	"testing"
 )
 
 // WarmUp is the number of rounds that [Run] adds at the beginning and does not record.
@@ -53,35 +52,4 @@ func (r Rates) Ratio(name, baseline string) Ratio {
 		ratios[round] = r[name][round] / r[baseline][round]
 	}
 	return Ratio(estimate(ratios))
-}
-
-// Contender is one side of [Compare]. Its name must not contain white space.
-type Contender struct {
-	Name string
-	// Turn does a short piece of work, ideally for 0.1 to 0.5 s, and returns its operations per second.
-	Turn func() float64
-}
-
-// Compare runs the contenders in turns. It reports each rate as a metric, and logs the ratio of each
-// contender to the first.
-func Compare(b *testing.B, rounds int, contenders ...Contender) Rates {
-	b.Helper()
-	var names []string
-	byName := map[string]Contender{}
-	for _, c := range contenders {
-		names = append(names, c.Name)
-		byName[c.Name] = c
-	}
-	rates, err := Run(rounds, names, func(name string) (float64, error) { return byName[name].Turn(), nil })
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.ReportMetric(0, "ns/op") // the sum over all contenders is meaningless
-	for _, name := range names {
-		b.ReportMetric(rates.Rate(name).Value, name+"/s")
-	}
-	for _, name := range names[1:] {
-		b.Logf("%s / %s: %v", name, names[0], rates.Ratio(name, names[0]))
-	}
-	return rates
 }
