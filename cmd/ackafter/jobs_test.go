@@ -143,3 +143,14 @@ select unnest('{billing,stock}'::text[]), 'report', now() - interval '2 hours', 
 	require.Equal(t, 1, s.Int(t, "select count(*) from %s.operator_actions"))
 	s.requireOutput(0, "jobs report --consumer billing", "2025-01-01T06:00:00Z  unknown")
 }
+
+func TestJobsNeedNoPrivilegeOnPauses(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.MustExec(t, "insert into %s.periodic_jobs values ('jobs', 'report', now(), '1 hour')")
+	s.PoolOfNewRole(t)
+	s.env["DATABASE_URL"] = pgtest.URLWith(t, s.SQL("role=%s_role"))
+	s.MustExec(t, "revoke all on %s.pauses from %s_role, public")
+	s.requireOutput(0, "jobs", "report")
+	s.MustExec(t, "revoke all on %s.periodic_jobs from %s_role, public")
+	s.requireOutput(1, "jobs", `cannot read ["pauses" "periodic_jobs"]`)
+}
