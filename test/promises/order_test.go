@@ -80,8 +80,8 @@ func permanentFailure(_ *testing.T, f *fixture) {
 	f.start("billing")
 	f.exhaustRetries("alice paid")
 	f.send("alice left", "bob paid")
-	f.awaitSetAside("alice left")
 	f.ledger.expect("bob paid")
+	f.awaitSetAside("alice left")
 
 	bug.end()
 	f.retryAsOperator("alice paid")
