@@ -17,7 +17,7 @@ import (
 // The prices of an order, in cents.
 const (
 	standardPrice = 500
-	expressPrice  = 900
+	expressFee    = 400
 )
 
 // A request holds a connection and its order's lock while it calls Stripe.
@@ -66,11 +66,20 @@ type action func(context.Context, pgx.Tx, *order) error
 func onlyLoad(context.Context, pgx.Tx, *order) error { return nil }
 
 func (a api) express(ctx context.Context, tx pgx.Tx, o *order) error {
-	return a.shop.change(ctx, tx, o, func() { o.cents = expressPrice })
+	return a.shop.change(ctx, tx, o, func() error {
+		if !o.express { // a double click must not add the fee twice
+			o.express = true
+			o.cents += expressFee
+		}
+		return nil
+	})
 }
 
 func (a api) cancel(ctx context.Context, tx pgx.Tx, o *order) error {
-	return a.shop.change(ctx, tx, o, func() { o.status = orderCanceled })
+	return a.shop.change(ctx, tx, o, func() error {
+		o.status = orderCanceled // if you reserve stock, give it back here, which happens once for each order
+		return nil
+	})
 }
 
 // route serves an action. It responds only after the commit, or the customer could pay on a page that no order has.

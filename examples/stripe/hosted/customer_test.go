@@ -96,7 +96,7 @@ func (c *customer) read(button string, o orderView) {
 	case "pay":
 		c.expect(page != nil && page.status == "open", "pay has shown no open page")
 	case "express":
-		c.expect(o.Cents == expressPrice, "express has not changed the price")
+		c.expect(o.Cents == standardPrice+expressFee, "express has not added its fee once")
 	case "cancel":
 		c.expect(c.canceled, "cancel has not canceled the order")
 	}

@@ -136,3 +136,28 @@ func TestPaymentWhoseSessionARestoreHasLostIsReported(t *testing.T) {
 	w.drain()
 	c.audit()
 }
+
+func TestPaymentOfAnOrderThatWasCanceledInSQLIsReported(t *testing.T) {
+	t.Parallel()
+	w, c, page := startCheckout(t)
+	w.exec(`update orders set status = 'canceled'`)
+	c.try(page, goodCard)
+	c.deliverWebhooks(1)
+	w.drain()
+
+	failures := w.failures()
+	require.Len(t, failures, 1)
+	require.Contains(t, failures[0], page.id)
+	require.Empty(t, w.texts(`select order_id from shipments`))
+}
+
+func TestExpressAddsItsFeeToAnyPriceOnce(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.newCustomer(0)
+	w.exec(`update orders set cents = 2500`)
+	for range 2 {
+		o, _ := w.request(http.MethodPost, "/orders/"+c.order+"/express")
+		require.EqualValues(t, 2500+expressFee, o.Cents)
+	}
+}

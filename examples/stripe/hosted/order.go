@@ -20,6 +20,7 @@ const (
 type order struct {
 	id      string
 	cents   int64
+	express bool
 	status  orderStatus
 	session session // Only its ID is stored. For a pending order, shop.load reads the rest from Stripe.
 }
@@ -35,14 +36,14 @@ const (
 // lock reads an order, and locks it until tx ends. Without the lock, each click of a double click would
 // create a page. The error is pgx.ErrNoRows if no order matches.
 func lock(ctx context.Context, tx pgx.Tx, by selector, value string) (order, error) {
-	query := `select id, cents, status, coalesce(session, '') from orders where ` + string(by) + ` for update`
+	query := `select id, cents, express, status, coalesce(session, '') from orders where ` + string(by) + ` for update`
 	var o order
-	err := tx.QueryRow(ctx, query, value).Scan(&o.id, &o.cents, &o.status, &o.session.id)
+	err := tx.QueryRow(ctx, query, value).Scan(&o.id, &o.cents, &o.express, &o.status, &o.session.id)
 	return o, err
 }
 
 // save stores an order that tx has locked.
 func save(ctx context.Context, tx pgx.Tx, o *order) error {
-	const update = `update orders set cents = $2, status = $3, session = nullif($4, '') where id = $1`
-	return inbox.ExecOne(ctx, tx, update, o.id, o.cents, o.status, o.session.id)
+	const update = `update orders set cents = $2, express = $3, status = $4, session = nullif($5, '') where id = $1`
+	return inbox.ExecOne(ctx, tx, update, o.id, o.cents, o.express, o.status, o.session.id)
 }
