@@ -38,9 +38,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestReadsGrowNoFasterThanTheData(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts servers")
-	}
+	testmain.SkipIfShort(t)
 	cli := subprocess.Build(t, "../..", "./cmd/ackafter")
 	t.Run("every command is known", func(t *testing.T) { checkCommands(t, cli) })
 	for _, stats := range []statistics{fresh, ofEmptyTables, ofEarlierData} {

@@ -12,6 +12,9 @@ import (
 // AllVariable makes go test run the same tests as make test-all.
 const AllVariable = "ACKAFTER_ALL"
 
+// Short is the reason for a skip under -short.
+const Short = "-short excludes tests that need a server"
+
 // Plain reports whether this is a plain go test: one for which neither make, nor CI, nor a variable has
 // selected the tests. Such a run is [Quick], so it starts no broker.
 func Plain() bool {
@@ -29,6 +32,20 @@ func LeaveToMake() {
 	}
 	fmt.Println("Plain go test runs this heavy package with -short. Use make test-all, -run, or " + AllVariable + "=1.")
 	setDefault("test.short", "true")
+}
+
+// SkipIfShort skips a test that needs a server if -short is set, by the user or by [LeaveToMake].
+func SkipIfShort(t testing.TB) {
+	t.Helper()
+	if !testing.Short() {
+		return
+	}
+	// The cache of go test ignores the variables that TestMain reads. Reading them again here keeps it
+	// from reporting this result for a complete run.
+	if Plain() {
+		t.Skip(Short + "; plain go test sets it in heavy packages, which make test-all runs")
+	}
+	t.Skip(Short)
 }
 
 // Benchmarking reports whether go test was called with -bench.
