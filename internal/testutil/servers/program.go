@@ -102,13 +102,17 @@ func Binary(name string) (string, error) {
 	if path := newestIn(known.directories, name); path != "" {
 		return path, nil
 	}
-	if testmain.Plain() && !shortTest() && (name == "initdb" || name == "postgres") {
+	if mayUseEmbedded(name) {
 		dir, err := embeddedPrograms()
 		if !errors.Is(err, embeddedpg.ErrNoClone) {
 			return filepath.Join(dir, name), err
 		}
 	}
 	return "", &MissingProgramError{Program: name, Package: cmp.Or(known.debian, name)}
+}
+
+func mayUseEmbedded(name string) bool {
+	return testmain.Plain() && !shortTest() && (name == "initdb" || name == "postgres")
 }
 
 // newestIn returns the program in the first directory pattern that has it, of
