@@ -27,13 +27,26 @@ type ledger struct {
 	db *pgtest.DB
 }
 
+// An entry gets a new position at its commit. Otherwise a transaction that hangs would keep its place, even if others
+// overtake it. Triggers fire in the order of their names, so this one follows the faults "at the commit".
+const ledgerSQL = `
+create table %s.ledger (position bigint generated always as identity, entry text not null);
+
+create function %s.renumber() returns trigger language plpgsql as $$
+begin
+	update %s.ledger set position = default where position = new.position;
+	return null;
+end $$;
+
+create constraint trigger renumber after insert on %s.ledger initially deferred for each row execute function %s.renumber()`
+
 func newLedger(t *testing.T, db *pgtest.DB) *ledger {
 	t.Helper()
-	db.MustExec(t, "create table %s.ledger (position bigint generated always as identity, entry text not null)")
+	db.MustExec(t, ledgerSQL)
 	return &ledger{t: t, db: db}
 }
 
-// entries returns the committed entries in order.
+// entries returns the entries in the order of their commits.
 func (l *ledger) entries() []string {
 	l.t.Helper()
 	return query(l.t, l.db, pgx.RowTo[string], "select entry from %s.ledger order by position")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestOrderPerKey(t *testing.T) {
@@ -18,6 +19,7 @@ func TestOrderPerKey(t *testing.T) {
 		f.settings.MaxBatch = 5
 		failedMessage(t, f)
 	})
+	runOnBothBrokers(t, "slow retry", slowRetry)
 	runOnBothBrokers(t, "permanent failure", permanentFailure)
 	runOnBothBrokers(t, "handover", handover)
 	run(t, "commands", commandsInOrder)
@@ -71,6 +73,24 @@ func failedMessage(_ *testing.T, f *fixture) {
 	arrival.await()
 	retry.end()
 	f.ledger.expect(append([]string{"bob paid"}, payments...)...)
+}
+
+// A new message arrives during the retry of a failed one. The retry takes longer than a message can wait in memory.
+func slowRetry(t *testing.T, f *fixture) {
+	f.settings.Workers = 4
+	bug := f.always(fail, inHandler, "alice paid")
+	retry := f.always(hang, atCommit, "alice paid")
+	f.send("alice paid")
+	f.start("billing")
+	f.awaitSetAside("alice paid")
+	bug.end()
+	f.retryUntil("the retry runs", func() bool { return retry.hits() > 0 })
+
+	f.send("alice refunded")
+	poll.Until(t, "the new message is settled", func() bool { return len(f.setAside()) > 1 || f.ledger.has("alice refunded") })
+	retry.end()
+	f.ledger.awaitCount(2)
+	f.ledger.expect("alice paid", "alice refunded")
 }
 
 // A message that has no retry left blocks its key until an operator acts.
