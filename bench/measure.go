@@ -19,13 +19,18 @@ const (
 	turnPause = 10 * time.Millisecond
 )
 
-// measure runs the cases of a heat in turns, and audits the effects of consumers.
-func measure(ctx context.Context, db *database, h heat) (result heatResult, err error) {
+// measure runs the cases of a heat in turns.
+func measure(ctx context.Context, db *database, h heat) (heatResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, heatTimeout)
 	defer cancel()
 	if h.contest.isPart() {
 		return measurePart(ctx, h)
 	}
+	return measureConsumers(ctx, db, h)
+}
+
+// measureConsumers runs each case in its own process, and audits its effects.
+func measureConsumers(ctx context.Context, db *database, h heat) (result heatResult, err error) {
 	if h.contest.comparesCost() {
 		if err := db.checkLocal(ctx); err != nil {
 			return result, err
