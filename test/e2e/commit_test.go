@@ -1,13 +1,16 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
@@ -39,17 +42,26 @@ func commitsCut(t *testing.T, d faultproxy.Direction, needle string) (*fixture, 
 	p.Pool = func(c *pgxpool.Config) {
 		c.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec // which sends the text of each commit
 	}
+	var runs atomic.Int32
+	p.Handler = consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+		runs.Add(1)
+		return fx.effect()(ctx, tx, m)
+	})
 	k := fx.start(p)
 	fx.q.send("first")
 	fx.requireSettled("first")
 	poll.Until(t, "the answer to its commit has passed the proxy", func() bool { return k.held() == 0 })
 	sent := []string{"first"}
-	for i := range cuts {
+	// The search for due retries commits too, so a cut counts only if a message was claimed again.
+	claimedAgain := func() int { return int(runs.Load()) + fx.log.count(lineDuplicate) - len(sent) }
+	for i := 0; claimedAgain() < cuts; i++ {
+		require.Less(t, i, 4*cuts, "the cuts should make the worker claim its messages again")
 		trap := proxy.CutBefore(d, needle)
 		id := fmt.Sprint("cut", i)
 		fx.q.send(id)
 		sent = append(sent, id)
 		await(t, "the cut", trap.Sprung())
+		fx.requireSettled(sent...)
 		poll.Until(t, "the message is acknowledged", func() bool {
 			health := k.Health()
 			return health.OK() && len(health.Streams) == 1 && health.Streams[0].Held == 0
