@@ -111,9 +111,14 @@ func TestCheckSilentPeer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	for _, c := range []*tls.Config{nil, {}} {
-		check(t, kafka.Config{Brokers: []string{listener.Addr().String()}, TLS: c, DialTimeout: 500 * time.Millisecond, RequestTimeout: time.Second},
-			true, "does not answer")
+	// On a busy machine, the timeout could otherwise expire before the peer is reached.
+	dialWithoutTimeout := func(_ context.Context, network, address string) (net.Conn, error) { return net.Dial(network, address) }
+	for _, tlsConfig := range []*tls.Config{nil, {}} {
+		c := kafka.Config{
+			Brokers: []string{listener.Addr().String()}, TLS: tlsConfig,
+			Dial: dialWithoutTimeout, DialTimeout: 500 * time.Millisecond, RequestTimeout: time.Second,
+		}
+		check(t, c, true, "does not answer")
 	}
 }
 

@@ -48,6 +48,7 @@ func TestCheckSilentPeer(t *testing.T) {
 	for _, scheme := range []string{"amqp", "amqps"} {
 		u := url.URL{Scheme: scheme, User: url.UserPassword("user", secret), Host: listener.Addr().String()}
 		c := rabbitmq.Config{URL: u.String(), Queue: "q", DialTimeout: time.Second}
+		c.AMQP.Dial = net.Dial // on a busy machine, the timeout could otherwise expire before the peer is reached
 		wantOutage(t, check(t, c, "does not respond", "Config.DialTimeout"), true)
 	}
 }
