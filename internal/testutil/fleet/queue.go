@@ -124,13 +124,20 @@ func (p *Producer) SendDated(n int, sent time.Time) {
 // Sent returns the number of payments so far.
 func (p *Producer) Sent() int { return int(p.sent.Load()) }
 
-// Flow sends perSecond payments a second, a multiple of five, until stop is called or the test ends.
+// Flow sends perSecond payments a second, until stop is called or the test ends.
 func (p *Producer) Flow(perSecond int) (stop func()) {
 	ctx, cancel := context.WithCancel(p.t.Context())
 	var flowing sync.WaitGroup
 	flowing.Go(func() {
+		began := time.Now()
+		sent := 0
 		for syncutil.Sleep(ctx, time.Second/5) {
-			p.Send(perSecond / 5)
+			// The amount follows the clock, so that a slow broker does not lower the rate.
+			due := int(time.Since(began) * time.Duration(perSecond) / time.Second)
+			if due > sent {
+				p.Send(due - sent)
+				sent = due
+			}
 		}
 	})
 	p.t.Cleanup(flowing.Wait)
