@@ -248,7 +248,7 @@ func (in *Inbox) classifyCheckError(err error) error {
 	case errors.As(err, &pgErr) && pgErr.Code == pgerr.InsufficientPrivilege && !pgerr.IsRowRejected(pgErr):
 		return fmt.Errorf("inbox: %w: grant usage on schema %[2]s, select on its schema_version, select, insert on its processed_messages, "+
 			"and select, insert, update, delete on its failed_messages and begun_attempts, to this role", pgErr, pgx.Identifier{in.cfg.Schema}.Sanitize())
-	case errors.As(err, &pgErr) && !pgerr.IsOutage(pgErr) && !pgerr.IsContention(pgErr) && pgErr.Code != pgerr.QueryCanceled:
+	case errors.As(err, &pgErr) && !pgerr.IsTransient(pgErr):
 		return fmt.Errorf("inbox: %w", pgtx.WithRemedy(pgErr, in.cfg.Schema, nil)) // drops the ErrOutage that a claim adds
 	case errors.Is(err, consumer.ErrOutage):
 		return err

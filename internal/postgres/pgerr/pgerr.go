@@ -101,7 +101,7 @@ func IsTransient(err error) bool {
 	if Code(err) == "" {
 		return err != nil && !IsConfig(err)
 	}
-	return IsOutage(err) || IsContention(err) || Is(err, ClassRollback, classIntervention)
+	return IsOutage(err) || IsContention(err) || Is(err, ClassRollback, classIntervention, IdleInTransactionTimeout)
 }
 
 // IsConfig reports whether err requires operator action: wrong credentials, a missing database,

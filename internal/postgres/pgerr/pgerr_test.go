@@ -32,6 +32,7 @@ func TestClassification(t *testing.T) {
 		{server("55000", "currval_oid"), ""},
 		{server(InsufficientPrivilege, "CheckMyDatabase"), "config undefined"},
 		{server(QueryCanceled, ""), "transient"},
+		{server(IdleInTransactionTimeout, ""), "transient"},
 		{server("28P01", ""), "config"},
 		{server(UndefinedTable, ""), "config undefined"},
 		{server(InsufficientPrivilege, ""), "config undefined"},
