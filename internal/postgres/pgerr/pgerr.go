@@ -97,6 +97,7 @@ func IsOutage(err error) bool {
 // IsTransient reports whether one of the library's own statements may succeed when retried. That
 // covers outages, contention, timeouts, and every error without a SQLSTATE except those from
 // [NewConfigError]. It is therefore not suitable for errors returned by user code.
+// [TransactionTimeout] is not transient, because a migration that exceeds it would be repeated for ever.
 func IsTransient(err error) bool {
 	if Code(err) == "" {
 		return err != nil && !IsConfig(err)
