@@ -35,13 +35,44 @@ func limitedPool(t *testing.T, limit int32) (*limitedServer, *pgxpool.Pool) {
 	return server, newPool(t, 10, server.admit)
 }
 
-// Each client sends its next request at once, so a connection is never idle for long. The clients only
-// stop when every one of them has been served often enough.
+// openIdle leaves n idle connections in pool.
+func openIdle(t *testing.T, pool *pgxpool.Pool, n int) {
+	t.Helper()
+	var conns []*pgxpool.Conn
+	for range n {
+		conn, err := pool.Acquire(within(t, 20*time.Second))
+		require.NoError(t, err)
+		t.Cleanup(conn.Release)
+		conns = append(conns, conn)
+	}
+	for _, conn := range conns {
+		conn.Release()
+	}
+}
+
+// The connections are opened first, because the two pools would otherwise race for them. For a main pool that
+// gets none, see TestRequestWaitsForRoomIfOnlyTheExtensionIsConnected.
 func TestRequestsTakeTurnsAtTheLimitOfTheServer(t *testing.T) {
 	t.Parallel()
+	for name, open := range map[string]struct{ main, extension int }{
+		"both connections in the main pool": {main: 2},
+		"one connection in each pool":       {main: 1, extension: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			_, pool := limitedPool(t, 2)
+			budget := extended(t, pool, 4, billing, pay)
+			openIdle(t, pool, open.main)
+			openIdle(t, budget.ExtensionPool(), open.extension)
+			assertClientsTakeTurns(t, budget)
+		})
+	}
+}
+
+// assertClientsTakeTurns runs clients that send their next request at once, so a connection is never idle for
+// long. They only stop when every one of them has been served often enough.
+func assertClientsTakeTurns(t *testing.T, budget *pgtx.Budget) {
 	const clients, turns = 8, 5
-	_, pool := limitedPool(t, 2)
-	budget := extended(t, pool, 4, billing, pay)
 	ctx := within(t, time.Minute)
 	var satisfied atomic.Int32
 	var all sync.WaitGroup
@@ -140,4 +171,20 @@ func TestRequestConnectsOnceTheServerHasRoom(t *testing.T) {
 		server.limit.Store(1)
 	})
 	take(t, pgtx.BudgetOf(pool), pay)
+}
+
+// This is a known limit: the request does not use the idle connections of the extension.
+func TestRequestWaitsForRoomIfOnlyTheExtensionIsConnected(t *testing.T) {
+	t.Parallel()
+	server, pool := limitedPool(t, 2)
+	budget := extended(t, pool, 4, billing, pay)
+	openIdle(t, budget.ExtensionPool(), 2)
+	var otherReplica sync.WaitGroup
+	defer otherReplica.Wait()
+	otherReplica.Go(func() {
+		assert.Eventually(t, func() bool { return budget.Waiting() == 1 }, 20*time.Second, time.Millisecond)
+		server.limit.Store(3)
+	})
+	take(t, budget, pay)
+	require.EqualValues(t, 1, pool.Stat().AcquiredConns())
 }

@@ -1,5 +1,10 @@
 package pgtx
 
+import "github.com/jackc/pgx/v5/pgxpool"
+
+// ExtensionPool returns the pool that Extend has created.
+func (b *Budget) ExtensionPool() *pgxpool.Pool { return b.extensionPool() }
+
 // Used returns the number of slots of the main pool that are taken.
 func (b *Budget) Used() int {
 	b.mu.Lock()
