@@ -33,6 +33,7 @@ func TestClassification(t *testing.T) {
 		{server(InsufficientPrivilege, "CheckMyDatabase"), "config undefined"},
 		{server(QueryCanceled, ""), "transient"},
 		{server(IdleInTransactionTimeout, ""), "transient"},
+		{server(TransactionTimeout, ""), ""},
 		{server("28P01", ""), "config"},
 		{server(UndefinedTable, ""), "config undefined"},
 		{server(InsufficientPrivilege, ""), "config undefined"},

@@ -10,11 +10,11 @@ import (
 
 // A server at its connection limit, as during a rolling update, leaves the main pool with fewer connections
 // than slots. Consumers and publishers get that error, and try again by themselves. A request cannot, so it
-// returns to the queue, where requests take turns on the connections that the pool has. They leave one of those
-// to its other users, which do not wait, and so would never find one free.
+// returns to the queue, where requests take turns on the connections that the pool has. If it has several, they
+// leave one to its other users, which do not wait, and so would never find one free.
 //
-// Only the main pool's connections count. If it has none, requests can time out until the server has room, even
-// while the extension has idle connections.
+// A rejection by the server does not send a caller from the main pool to the extension. If the main pool has no
+// connection, any caller can therefore fail until the server has room, even while the extension has idle ones.
 
 // limitState records that the server has rejected a connection of the main pool because of its limit. It is
 // guarded by the lock of its Budget.

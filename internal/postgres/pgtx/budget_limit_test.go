@@ -50,13 +50,14 @@ func openIdle(t *testing.T, pool *pgxpool.Pool, n int) {
 	}
 }
 
-// The connections are opened first, because the two pools would otherwise race for them. For a main pool that
-// gets none, see TestRequestWaitsForRoomIfOnlyTheExtensionIsConnected.
+// The main pool connects first, as in an app, because the extension could otherwise get both connections.
+// For that case, see TestRequestWaitsForRoomIfOnlyTheExtensionIsConnected.
 func TestRequestsTakeTurnsAtTheLimitOfTheServer(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]struct{ main, extension int }{
 		"both connections in the main pool": {main: 2},
 		"one connection in each pool":       {main: 1, extension: 1},
+		"the pools race for the second one": {main: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
