@@ -54,7 +54,9 @@ func TestClusterLosesLeaders(t *testing.T) {
 		_, err := b.js.CreateStream(ctx, jetstream.StreamConfig{Name: streamName, Subjects: []string{subject}, Replicas: 3})
 		return err == nil
 	})
-	settings := pinned(3*time.Second, 3*time.Second)
+	// These are the README's settings. A cluster replicates each lease extension, so on a busy machine, shorter
+	// leases expire while the worker holds them, and their redeliveries stall a takeover.
+	settings := pinned(10*time.Second, 10*time.Second)
 	b.setConsumer(settings)
 	for range 2 {
 		app := openApp(t, pgtest.URL(t), db.Schema)
