@@ -121,15 +121,10 @@ func pauseUnderLoad(t *testing.T, producer *fleet.Producer) *pausedService {
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	began := time.Now()
 	require.NoError(t, p.control.Pause(ctx, billing, "maintenance"))
 	responses, err := p.control.Wait(ctx, billing)
 	require.NoError(t, err)
 	require.Len(t, responses, 3)
-	t.Log("three processes obeyed after", time.Since(began).Round(time.Millisecond))
-	if testmain.Full() { // other runs share the machine
-		require.Less(t, time.Since(began), 5*time.Second)
-	}
 	p.Await(0, "select count(*) from %s.workers where seen_at < $1", time.Now()) // a commit may have been under way
 	p.booked = p.Booked(billing.Subscriber)
 	return p

@@ -58,3 +58,44 @@ func TestCostOfAnHour(t *testing.T) {
 		})
 	}
 }
+
+// pausingStore has a pause from pausedAt on, and records when a report first confirms it.
+type pausingStore struct {
+	pausedAt    time.Time
+	confirmedAt time.Time
+}
+
+func (s *pausingStore) Exchange(_ context.Context, b Beat) (Reply, error) {
+	if !b.SkipReport && len(b.Report.Obeys) > 0 && s.confirmedAt.IsZero() {
+		s.confirmedAt = time.Now()
+	}
+	reply := Reply{PausesRead: true}
+	if time.Now().After(s.pausedAt) {
+		reply.Pauses = []Pause{{Reason: "maintenance"}}
+	}
+	return reply, nil
+}
+
+func TestPauseIsObeyedAndConfirmedWithinTwoSeconds(t *testing.T) {
+	t.Parallel()
+	for delay := time.Duration(0); delay <= reportInterval; delay += 500 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			store := &pausingStore{pausedAt: time.Now().Add(delay)}
+			var obeyedAt time.Time
+			h := Start(t.Context(), Config{
+				Sample:      func() Sample { return Sample{} },
+				Obey:        func([]Pause) { obeyedAt = time.Now() },
+				StopTimeout: time.Second,
+				Logger:      slog.New(slog.DiscardHandler),
+			})
+			h.Use(store)
+			h.ReadPauses(t.Context())
+			time.Sleep(time.Minute)
+			h.Stop(nil)
+
+			deadline := store.pausedAt.Add(2 * time.Second)
+			require.WithinRange(t, obeyedAt, store.pausedAt, deadline)
+			require.WithinRange(t, store.confirmedAt, obeyedAt, deadline)
+		})
+	}
+}
