@@ -1,4 +1,4 @@
-# The checks that take too long for each commit, or whose result changes without one.
+# The weekly checks that a release does not wait for. A maintainer reads their latest results.
 # This workflow has passed actionlint, but it has not run on GitHub yet.
 name: Scheduled
 
@@ -15,15 +15,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, test-compat, test-cluster, test-recovery, mutants, soak, vulncheck]
+        command:
+          - make test-cluster
+          - make test-recovery
+          - make mutants
+          - make soak
+          - make lint MODULES=bench
+          - tools/test-newest # a user's program can select newer dependencies than go.mod names
     uses: ./.github/workflows/debian.yml
     with:
-      command: make ${{ matrix.target }}
-      timeout-minutes: 180
-
-  # A user's program can select newer dependencies than go.mod names. They may need a newer Go.
-  newest-dependencies:
-    uses: ./.github/workflows/debian.yml
-    with:
-      command: make test-newest
+      command: ${{ matrix.command }}
       timeout-minutes: 180
