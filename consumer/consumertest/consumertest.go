@@ -33,7 +33,7 @@ func Run(t *testing.T, c Case) {
 	fx.runBaseline(t)
 	t.Run(group, func(t *testing.T) { // the group waits for its parallel subtests
 		for _, f := range faults() {
-			if (f.needsProvider && !fx.callsProvider) || (f.needsChanged && fx.Changed == nil) {
+			if !fx.applies(f) {
 				continue
 			}
 			t.Run(f.name, func(t *testing.T) {

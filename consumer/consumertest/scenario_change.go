@@ -10,6 +10,8 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox/checks"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox/provider"
 )
 
 // changeFaults returns the faults that change a message's content.
@@ -17,6 +19,7 @@ func changeFaults() []fault {
 	return []fault{{
 		name:         "changed_after_rollback",
 		description:  "The first message was rolled back after its handler had run. It then returned with the body Case.Changed.",
+		rule:         checks.RuleStep,
 		run:          changedAfterRollback,
 		needsChanged: true,
 	}}
@@ -30,12 +33,12 @@ func changedAfterRollback(sc *scenario) {
 
 	r := sc.fixture.newRun(sc.t)
 	r.rollBack(original)
-	earlier := sandbox.Contents(r.calls())
+	earlier := r.calls()
 	r.process(workerOptions{single: true, source: newSource(&changed)})
 	if len(r.outcome().setAside) > 0 {
 		return // for example with steps.ErrMismatch
 	}
-	made := sandbox.Contents(r.calls())
+	made := r.calls()
 	missing := slices.DeleteFunc(needed, func(call string) bool { return slices.Contains(made, call) })
 	if len(missing) > 0 {
 		sc.report("It was committed with the result of this call:\n\n"+indent(strings.Join(earlier, "\n"))+
@@ -44,12 +47,17 @@ func changedAfterRollback(sc *scenario) {
 	}
 }
 
+// calls describes the run's requests that have an effect.
+func (r *run) calls() []string {
+	return provider.Contents(r.Provider.Log().Calls.Where(provider.Call.Adds))
+}
+
 // stableCalls returns the calls that m makes in both of two runs. Others vary for reasons such as the time.
 func (sc *scenario) stableCalls(m *consumer.Message) []string {
 	calls := func() []string {
 		r := sc.fixture.newRun(sc.t)
 		r.process(workerOptions{single: true, source: newSource(m)})
-		return sandbox.Contents(r.calls())
+		return r.calls()
 	}
 	first := calls()
 	if len(first) == 0 {

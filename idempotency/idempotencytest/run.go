@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 
 	"github.com/ackafter/ackafter/internal/postgres/sandbox"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox/checks"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
 )
 
@@ -74,22 +75,28 @@ func (r *run) exec(sql string) { r.Exec(fmt.Sprintf(sql, r.DB.Schema)) }
 
 func (r *run) snapshot() tables.Schema { return append(r.Tables(), r.Effects()...) }
 
+func (r *run) hasStoredKey() bool {
+	return r.Count("select count(*) from "+r.DB.Schema+".api_idempotency where idempotency_key !~ '^generated-'") > 0
+}
+
+// report stops the test, unless the findings are only logged or accepted.
+func (r *run) report(found []checks.Finding) {
+	r.T.Helper()
+	if text := r.fixture.checker.Report(r.T, found); text != "" {
+		r.T.Fatal(text)
+	}
+}
+
 func (r *run) requireNoStrayWrites() {
-	if report := r.CheckEvents(); report != "" {
-		r.T.Fatal(report)
-	}
-	writes, err := r.WritesOutsideTx(r.Ctx)
-	r.Check(err)
-	if len(writes) > 0 {
-		r.T.Fatalf("the handler writes outside its transaction, so a retry can repeat this:\n\n    %s\n\n"+
-			"Use the request's transaction, or list %q in Case.Ignore.", writes[0].SQL, writes[0].Relation)
-	}
+	record := r.Record()
+	r.report(r.fixture.checker.StrayEvents(record))
+	r.report(checks.StrayWrites(record.StrayWrites))
 }
 
 func (r *run) requireBaseline(advice string) {
 	r.requireNoStrayWrites()
 	if diff := tables.Diff(r.fixture.baseline, r.snapshot(), r.DB.Ignored); diff != "" {
-		r.T.Fatalf("The result differs from that of a single request (- missing, + extra):\n\n%s\n%s", diff, advice)
+		r.T.Fatalf("The result differs from that of a single request (- missing, + extra):\n\n%s\n%s", diff, advice+checks.RuleHandler.Link())
 	}
 }
 
@@ -97,8 +104,8 @@ func (r *run) requireBaseline(advice string) {
 func (r *run) requireEqual(a, b *httptest.ResponseRecorder) {
 	if a.Code != r.fixture.status || a.Code != b.Code || !bytes.Equal(a.Body.Bytes(), b.Body.Bytes()) {
 		r.T.Fatalf("Both attempts must get the same response, with status %d. They got:\n\n%s\n%s\n"+
-			"Check Config.Tenant, Key, Fingerprint and MaxAnswerBytes, and that the response is written behind the middleware.",
-			r.fixture.status, describe(a), describe(b))
+			"Check Config.Tenant, Key, Fingerprint and MaxAnswerBytes, and that the response is written behind the middleware.%s",
+			r.fixture.status, describe(a), describe(b), checks.RuleResponses.Link())
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+
+	"github.com/ackafter/ackafter/internal/postgres/sandbox/checks"
 )
 
 func equalReplay(r *run) {
@@ -68,7 +70,8 @@ func changedPayload(r *run) {
 	server := r.newServer()
 	r.send(server, r.fixture.Request())
 	if w := r.send(server, r.changedRequest()); w.Code < http.StatusBadRequest || w.Header().Get("Idempotent-Replayed") != "" {
-		r.T.Fatalf("A different request with the same key was not rejected:\n\n%s\nCheck that Config.Fingerprint covers the change.", describe(w))
+		r.T.Fatalf("A different request with the same key was not rejected:\n\n%s\nCheck that Config.Fingerprint covers the change.%s",
+			describe(w), checks.RuleResponses.Link())
 	}
 }
 
@@ -85,7 +88,8 @@ func commitRefused(r *run) {
 	server := r.newServer()
 	w := r.sendAndRefuseCommit(server)
 	if w.Code < http.StatusBadRequest {
-		r.T.Fatalf("The client was told of a success that was rolled back:\n\n%s\nWrite to the ResponseWriter that the middleware provides.", describe(w))
+		r.T.Fatalf("The client was told of a success that was rolled back:\n\n%s\nWrite to the ResponseWriter that the middleware provides.%s",
+			describe(w), checks.RuleResponses.Link())
 	}
 	r.requireEqual(r.send(server, r.fixture.Request()), r.send(server, r.fixture.Request()))
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/internal/postgres/sandbox"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox/checks"
 	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
 )
 
@@ -17,14 +18,7 @@ func lateGoroutine(r *run) {
 	server := r.newServer()
 	server.watch = true
 	r.send(server, r.fixture.Request())
-	var late []string
-	for _, s := range server.observed().late {
-		late = append(late, s.SQL+"\n    (by a goroutine started in "+string(s.At)+")")
-	}
-	if len(late) > 0 {
-		r.T.Fatalf("the handler returns before its goroutine has finished. This was then sent through its transaction:\n\n    %s\n\n"+
-			"In production the statement is lost. Wait for the goroutine with errgroup or a sync.WaitGroup.", strings.Join(late, "\n    "))
-	}
+	r.report(checks.LateStatements(server.observed().late, nil))
 	r.requireNoStrayWrites()
 }
 
@@ -69,8 +63,8 @@ func twoRequestsAtOnce(t *testing.T, fx *fixture, pauses []int) {
 		}
 		t.Fatalf("The handler had sent this\n\n    %s\n\nwhen a copy of the request with another key was served. "+
 			"The result differs from serving them one at a time (- missing, + extra):\n\n%s\n"+
-			"The handler writes based on a stale read. Use a single statement, or lock the rows first with select … for update.",
-			strings.Join(fx.statements[:n], "\n    "), diff)
+			"The handler writes based on a stale read. Use a single statement, or lock the rows first with select … for update.%s",
+			strings.Join(fx.statements[:n], "\n    "), diff, checks.RuleHandler.Link())
 	}
 }
 

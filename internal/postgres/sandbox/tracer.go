@@ -99,7 +99,7 @@ func (tr *Tracer) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.
 	tr.Sent(ctx, conn, data.SQL)
 	for _, arg := range data.Args {
 		if _, ok := arg.(*outboxrow.Insert); ok { // a handler's transaction never passes this on to pgx
-			tr.Run.strayEvents.Store(true)
+			tr.Run.note(func(seen *Record) { seen.StrayEvents = true })
 		}
 	}
 	return ctx
@@ -137,12 +137,4 @@ func (tr *Tracer) TraceCopyFromStart(ctx context.Context, conn *pgx.Conn, data p
 // TraceCopyFromEnd implements pgx.CopyFromTracer.
 func (tr *Tracer) TraceCopyFromEnd(_ context.Context, conn *pgx.Conn, data pgx.TraceCopyFromEndData) {
 	tr.received(conn, data.Err)
-}
-
-// CheckEvents returns a failure report if events were written outside the handler's transaction, or else "".
-func (r *Run) CheckEvents() string {
-	if !r.strayEvents.Load() || r.DB.Ignored[eventsTable] {
-		return ""
-	}
-	return "the handler writes events outside its transaction, so a retry repeats them. Pass the handler's tx to outbox.Write."
 }

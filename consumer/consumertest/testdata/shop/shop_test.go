@@ -45,5 +45,6 @@ func TestBook(t *testing.T) {
 		Setup:    `create table accounts (id text primary key, balance bigint not null); insert into accounts values ('a', 0)`,
 		Handler:  consumer.JSON(book),
 		Messages: consumertest.JSON(Payment{"a", 10}, Payment{"a", 5}),
+		Strict:   true,
 	})
 }

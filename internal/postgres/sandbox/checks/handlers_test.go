@@ -1,0 +1,233 @@
+package checks_test
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/operation"
+	"github.com/ackafter/ackafter/outbox"
+	"github.com/ackafter/ackafter/steps"
+)
+
+// pair is a wrong handler and the most similar right one; see shop.wrong.
+type pair struct {
+	name   string
+	want   string // the entry of Case.Ignore that accepts its warning, or a pattern for the report of its mistake
+	handle func(context.Context, shop) error
+}
+
+func today() string { return time.Now().Format(time.DateOnly) }
+
+func succeed(context.Context, string) error { return nil }
+
+// mistakesWithoutFaults fail the first run.
+var mistakesWithoutFaults = []pair{
+	{"login", `without a key.*list "POST /login" in Case.Ignore`, func(ctx context.Context, s shop) error {
+		return s.post(ctx, "", either(s, "user", "grant_type"), "shop")
+	}},
+	{"header", `"header" is WithoutKeys.*Remove the header`, func(ctx context.Context, s shop) error {
+		return s.do(ctx, either(s, s.send, s.sendWithoutKey), steps.WithoutKeys())
+	}},
+	{"cache", `"cache" calls inbox.AfterCommit`, func(ctx context.Context, s shop) error {
+		purge := func(ctx context.Context, _ string) error { return inbox.AfterCommit(ctx, func(context.Context) {}) }
+		return errors.Join(purge(ctx, ""), s.do(ctx, either(s, purge, succeed)))
+	}},
+	{"receipts", `two different events have the ID "receipt"`, func(ctx context.Context, s shop) error {
+		return s.write(ctx, outbox.Event{ID: either(s, "receipt", s.order), Body: []byte(s.order)})
+	}},
+	{"inherited", `"inherited" takes its ID from operation.ID`, func(ctx context.Context, s shop) error {
+		return s.write(ctx, outbox.Event{ID: either(s, operation.ID(ctx), "")})
+	}},
+	{"timer", `"idle" has the header ackafter-time`, func(ctx context.Context, s shop) error {
+		if _, err := outbox.Cancel(ctx, s.tx, "idle"); err != nil {
+			return err
+		}
+		return s.write(ctx, outbox.Event{ID: "idle", NotBefore: time.Now().Add(time.Hour), Headers: either(s, consumer.MessageFrom(ctx).Headers, nil)})
+	}},
+}
+
+// warningsWithoutFaults appear in the first two runs.
+var warningsWithoutFaults = []pair{
+	{"setting", "session_state:app", func(ctx context.Context, s shop) error {
+		return s.exec(ctx, either(s, "set app.tenant = 'a'", "set local app.tenant = 'a'"))
+	}},
+	{"lock", "session_state:lock", func(ctx context.Context, s shop) error {
+		return s.exec(ctx, either(s, "select pg_advisory_lock_shared(7)", "select pg_advisory_xact_lock_shared(7)"))
+	}},
+	{"table", "session_state:table", func(ctx context.Context, s shop) error {
+		return s.exec(ctx, "create temporary table if not exists scratch (n int)"+either(s, "", " on commit drop"))
+	}},
+	{"loop", "step_warning:loop", func(ctx context.Context, s shop) error {
+		return errors.Join(s.do(ctx, succeed), either(s, s, s.in("second")).do(ctx, succeed))
+	}},
+	{"background", "step_context:background", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error { return s.send(either(s, context.Background(), ctx), key) })
+	}},
+	{"closed", "own_refusal:closed", func(ctx context.Context, s shop) error {
+		if s.order != "closed-b" {
+			return s.charge(ctx)
+		}
+		if s.wrong {
+			_ = s.do(ctx, func(context.Context, string) error { return steps.Refuse(errors.New("the order is closed")) })
+		}
+		return nil
+	}},
+	{"account", "shared_step:account", func(ctx context.Context, s shop) error {
+		return s.doIn(ctx, s.store.Of("payouts", either(s, "alice", s.order)), succeed)
+	}},
+	{"daily", "clock_in_step", func(ctx context.Context, s shop) error {
+		return s.in(either(s, today(), "2024-03-01")).do(ctx, succeed)
+	}},
+	{"scope", "missing_undo:scope", func(ctx context.Context, s shop) error {
+		return s.saga(ctx, func() error {
+			return s.undo(ctx, either(s, s.store.Of("sagas", s.order), s.store.FromContext(ctx)), s.send)
+		})
+	}},
+	{"misspelled", "missing_undo:misspelled", func(ctx context.Context, s shop) error {
+		return s.saga(ctx, func() error { return either(s, s.in("refund"), s).undo(ctx, s.store.FromContext(ctx), s.send) })
+	}},
+	{"capture", "shared_key:capture", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error {
+			return errors.Join(s.in("authorize").send(ctx, key), s.send(ctx, either(s, key, key+"-capture")))
+		})
+	}},
+	{"dated", "ackafter_calls.date", func(ctx context.Context, s shop) error {
+		return s.post(ctx, s.order, "date", either(s, today(), "2024-03-01"))
+	}},
+	{"equal", "repeated_event_id:equal", func(ctx context.Context, s shop) error {
+		return errors.Join(s.write(ctx, outbox.Event{ID: s.order}), either(s, s, s.in("audit")).write(ctx, outbox.Event{ID: s.order}))
+	}},
+	{"random", "changing_event_id:random", func(ctx context.Context, s shop) error {
+		return s.write(ctx, outbox.Event{ID: either(s, rand.Text(), s.order)})
+	}},
+	{"invoices", "changing_event_id:invoices", func(ctx context.Context, s shop) error {
+		return s.write(ctx, outbox.Event{ID: s.order + "-" + either(s, today(), "2024-03-01")})
+	}},
+	{"suffix", "operation_in_event_id:suffix", func(ctx context.Context, s shop) error {
+		return s.write(ctx, outbox.Event{ID: either(s, operation.ID(ctx), s.order) + "-receipt"})
+	}},
+}
+
+// mistakesInFaults fail provider_response_lost or provider_error.
+var mistakesInFaults = []pair{
+	{"timeout", `"timeout" got no response \(context deadline exceeded\).*stored as refused`, func(ctx context.Context, s shop) error {
+		if err := s.in("reserve").charge(ctx); err != nil {
+			return err
+		}
+		return s.do(ctx, s.misreading(s.send, context.DeadlineExceeded, steps.Refuse))
+	}},
+	{"refund", `compensation of the step "refund" got the status 504.*stored as refused`, func(ctx context.Context, s shop) error {
+		return s.saga(ctx, func() error {
+			return s.undo(ctx, s.store.FromContext(ctx), s.misreading(s.send, status(504), steps.Refuse))
+		})
+	}},
+	{"unsent", `"unsent" got the status 500.*returned steps.NotSent`, func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.misreading(s.sendWithoutKey, status(500), steps.NotSent), steps.WithoutKeys())
+	}},
+	{"eager", `"eager" got no response.*retries off`, func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error {
+			for { // never gives up, which is right with a key
+				if err := s.send(ctx, either(s, "", key)); err == nil || ctx.Err() != nil {
+					return err
+				}
+			}
+		}, either(s, steps.WithoutKeys(), steps.Option{}))
+	}},
+	{"attempt", `another idempotency key.*attempt-a1.*attempt-a2`, func(ctx context.Context, s shop) error {
+		return s.post(ctx, fmt.Sprint(s.order, either(s, consumer.MessageFrom(ctx).Attempt, 1)))
+	}},
+}
+
+// warningsInFaults appear in those faults, or in double_click.
+var warningsInFaults = []pair{
+	{"click", "double_click:click", func(ctx context.Context, s shop) error {
+		if err := s.charge(ctx); err != nil || !s.wrong {
+			return err
+		}
+		return s.exec(ctx, "delete from orders where id like 'click%'")
+	}},
+	{"expiry", "ackafter_calls.expires", func(ctx context.Context, s shop) error {
+		expires := fmt.Sprint(either(s, time.Now().Add(time.Hour).Unix(), 1700000000))
+		return s.do(ctx, func(ctx context.Context, key string) error { return s.post(ctx, key, "expires", expires) }, s.lookup(false))
+	}},
+	{"rotate", "changing_key:rotate", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error {
+			if s.send(ctx, key) == nil {
+				return nil
+			}
+			return s.send(ctx, either(s, key+"-again", key))
+		})
+	}},
+	{"password", "false_refusal:password", func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.misreading(s.send, status(401), steps.Refuse))
+	}},
+	{"reset", "false_not_sent:reset", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error {
+			if err := s.in("session").post(ctx, ""); err != nil {
+				return steps.NotSent(err)
+			}
+			return s.misreading(s.sendWithoutKey, io.ErrUnexpectedEOF, steps.NotSent)(ctx, key)
+		}, steps.WithoutKeys())
+	}},
+	{"unchecked", "false_success:unchecked", func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.misreading(s.send, status(500), func(error) error { return nil }))
+	}},
+	{"limited", "rate_limit:limited", func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.misreading(s.sendWithoutKey, status(429), func(unmarked error) error { return unmarked }), steps.WithoutKeys())
+	}},
+	{"search", "false_lookup:search", func(ctx context.Context, s shop) error { return s.do(ctx, s.send, s.lookup(s.wrong)) }},
+	{"reference", "lookup_without_key:reference", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error { return s.post(ctx, "", "reference", either(s, "", key)) },
+			steps.WithoutKeys(), s.lookup(false))
+	}},
+	{"hasty", "early_undo:hasty", func(ctx context.Context, s shop) error {
+		err := s.charge(ctx)
+		if either(s, err != nil, errors.Is(err, steps.ErrRefused)) {
+			return s.undo(ctx, s.store.FromContext(ctx), s.send)
+		}
+		return err
+	}},
+	{"careless", "ignored_error:undo careless", func(ctx context.Context, s shop) error {
+		return s.saga(ctx, func() error { return either(s, nil, s.undo(ctx, s.store.FromContext(ctx), s.send)) })
+	}},
+	{"fallback", "ignored_error:fallback", func(ctx context.Context, s shop) error {
+		err := s.charge(ctx)
+		if either(s, err != nil, errors.Is(err, steps.ErrRefused)) {
+			return s.in("unexpected").charge(ctx)
+		}
+		return err
+	}},
+	{"final", "permanent_error:final", func(ctx context.Context, s shop) error {
+		err := s.charge(ctx)
+		if err == nil {
+			return nil
+		}
+		return either(s, consumer.Permanent(err), fmt.Errorf("%w: %w", consumer.ErrOutage, err))
+	}},
+	{"noted", "write_after_failure:notes", func(ctx context.Context, s shop) error {
+		err := s.charge(ctx)
+		if err == nil {
+			return nil
+		}
+		_, noteErr := s.pool.Exec(ctx, either(s, "insert into notes values ('failed')", "select from notes"))
+		return cmp.Or(noteErr, err)
+	}},
+}
+
+// lookup searches with a request that the mock does not expect.
+func (s shop) lookup(ignoresErrors bool) steps.Option {
+	return steps.Lookup(func(ctx context.Context, key string) (result, found bool, err error) {
+		err = s.in("unexpected").post(ctx, "", "reference", key)
+		if ignoresErrors {
+			return false, false, nil
+		}
+		return false, false, err
+	})
+}

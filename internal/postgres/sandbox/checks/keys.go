@@ -1,0 +1,183 @@
+package checks
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/ackafter/ackafter/internal/postgres/sandbox"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox/provider"
+	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+)
+
+// parameterPrefix precedes the name of a request's parameter in Case.Ignore.
+const parameterPrefix = "ackafter_calls."
+
+// subjectOf returns the subject of a warning about c.
+func subjectOf(c provider.Call) string { return cmp.Or(c.Step.Name, c.Label()) }
+
+// keyRemedy returns the remedy for a request without a proper key.
+func keyRemedy(c provider.Call) string {
+	if c.InStep() {
+		return "Send the key that the step passes to your function, as Idempotency-Key or the service's equivalent."
+	}
+	return "Make the call in steps.Do or steps.Undo, with the context that your function gets, and send its key as\n" +
+		"Idempotency-Key or the service's equivalent. To only notify a service, write an outbox event instead."
+}
+
+// readRemedy is for a POST that cannot be told from one with an effect.
+func readRemedy(c provider.Call) string {
+	return fmt.Sprintf("\nIf the request is safe to repeat, like a login or a search, list %q in Case.Ignore.", c.Label())
+}
+
+// keyedCalls returns the requests that their provider deduplicates.
+func keyedCalls(r sandbox.Record) provider.List[provider.Call] {
+	return r.Calls.Where(func(c provider.Call) bool { return c.NeedsKey() && c.Key() != "" })
+}
+
+func (k *Checker) missingKey(r sandbox.Record) (found []Finding) {
+	for _, c := range r.Calls {
+		if c.NeedsKey() && c.Key() == "" && !slices.ContainsFunc(k.MessageIDs, c.Mentions) {
+			found = append(found, Finding{
+				Problem: fmt.Sprintf("%s calls a service without a key while handling %s, so a retry repeats the effect:", c.Step, c.Attempt.Work) +
+					quote(c.Target()),
+				Remedy: keyRemedy(c) + "\nIf the service has no keys, give the step the option steps.WithoutKeys." + readRemedy(c),
+				Rule:   ruleCharge,
+			})
+		}
+	}
+	return found
+}
+
+// changingKey only warns in a request that also carries the step's key, whose scope may be a UUID of Case.Setup.
+func (k *Checker) changingKey(first, second sandbox.Record) (found []Finding) {
+	for _, c := range second.Calls.Where(provider.Call.NeedsKey) {
+		key := c.Header.Get(provider.KeyHeader)
+		if key == "" || first.Calls.Has(func(other provider.Call) bool { return other.Key() == key }) {
+			continue
+		}
+		remedy := keyRemedy(c) + readRemedy(c)
+		if key == c.Step.Key {
+			remedy = "The key is derived from the step's scope and name. Take both from the message or request, as Store.FromContext does."
+		}
+		found = append(found, Finding{
+			Problem: fmt.Sprintf("%s calls a service with a key that changes between attempts, while handling %s:", c.Step, c.Attempt.Work) +
+				quote(c.Target(), provider.KeyHeader+": "+key),
+			Remedy:  remedy,
+			Rule:    ruleCharge,
+			Warning: warningIf(k.testsRequest() && c.Mentions(c.Step.Key), "changing_key", subjectOf(c)),
+		})
+	}
+	return found
+}
+
+func keyWithoutKeys(r sandbox.Record) (found []Finding) {
+	for _, c := range r.Calls {
+		hasHeader := cmp.Or(c.Header.Get(provider.KeyHeader), c.Header.Get("X-"+provider.KeyHeader)) != ""
+		canResend := c.Body == nil || c.Body == http.NoBody || c.GetBody != nil
+		if c.Adds() && c.Step.WithoutKeys && hasHeader && canResend {
+			found = append(found, Finding{
+				Problem: fmt.Sprintf("%s is WithoutKeys, but sends an Idempotency-Key header. After a lost connection, net/http\n"+
+					"sends such a request again, and the provider acts twice.", c.Step),
+				Remedy: "Remove the header. If the provider does deduplicate by it, remove WithoutKeys instead.",
+				Rule:   ruleWithoutKeys,
+			})
+		}
+	}
+	return found
+}
+
+// sharedKey only warns, because some providers keep the keys of each endpoint apart, and a key that names an order may be
+// meant to merge its payments.
+func (k *Checker) sharedKey(r sandbox.Record) (found []Finding) {
+	describe := func(c provider.Call) string {
+		return fmt.Sprintf("%s, by %s for %s", c.Target(), c.Step, c.Attempt.Work)
+	}
+	calls := keyedCalls(r)
+	for _, c := range calls {
+		first := calls.Where(func(other provider.Call) bool { return other.Key() == c.Key() && other.URL.Host == c.URL.Host })[0]
+		if first.Step.Key != c.Step.Key || len(k.differences(first, c)) > 0 {
+			found = append(found, Finding{
+				Problem: fmt.Sprintf("two operations have the idempotency key %q:", c.Key()) + quote(describe(first), describe(c)),
+				Remedy:  "The provider rejects the second, or replays its response to the first. Make each a step, and send the key that it gets.",
+				Rule:    ruleCharge,
+				Warning: warning("shared_key", subjectOf(c)),
+			})
+		}
+	}
+	return found
+}
+
+// differences returns the parameters in which a and b differ, except those in Case.Ignore.
+func (k *Checker) differences(a, b provider.Call) []string {
+	both := maps.Clone(a.Parameters)
+	maps.Copy(both, b.Parameters)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(both)), func(name string) bool {
+		return a.Parameters[name] == b.Parameters[name] || k.ignores(parameterPrefix+name)
+	})
+}
+
+// retries compares each request with those that the next attempt at its work has sent instead.
+func (k *Checker) retries(r sandbox.Record) (found []Finding) {
+	calls := keyedCalls(r)
+	for _, c := range calls {
+		alike := calls.Where(func(other provider.Call) bool {
+			return other.Attempt.Work == c.Attempt.Work && other.Step.Key == c.Step.Key && other.Site() == c.Site()
+		})
+		later := alike.Where(func(other provider.Call) bool { return other.Attempt.Number > c.Attempt.Number })
+		next := later.Where(func(other provider.Call) bool { return other.Attempt == later[0].Attempt })
+		sameKey := next.Where(func(retry provider.Call) bool { return retry.Key() == c.Key() })
+		newKey := next.Where(func(retry provider.Call) bool {
+			return !alike.Has(func(old provider.Call) bool { return old.Attempt == c.Attempt && old.Key() == retry.Key() })
+		})
+		switch {
+		case sameKey.Has(func(retry provider.Call) bool { return len(k.differences(c, retry)) == 0 }):
+		case len(sameKey) > 0:
+			for _, name := range k.differences(c, sameKey[0]) {
+				found = append(found, changedParameter(c, name, sameKey[0].Parameters[name]))
+			}
+		case len(newKey) > 0:
+			found = append(found, changedKey(c, newKey[0]))
+		}
+	}
+	return found
+}
+
+// changedKey only warns if the provider may deduplicate by the step's key instead, or has not acted on c.
+func changedKey(c, retry provider.Call) Finding {
+	harmless := retry.Mentions(retry.Step.Key) || (c.Failed() && !c.Failure.MayHaveActed())
+	return Finding{
+		Problem: fmt.Sprintf("%s repeats its call with another idempotency key, so the provider can act twice:", c.Step) +
+			quote(c.Target(), "first try: "+c.Key(), "retry:     "+retry.Key()),
+		Remedy:  keyRemedy(c),
+		Rule:    ruleTimeout,
+		Warning: warningIf(harmless, "changing_key", subjectOf(c)),
+	}
+}
+
+// changedParameter only warns, because some providers expect a new timestamp or signature in each try.
+func changedParameter(c provider.Call, name, inRetry string) Finding {
+	return Finding{
+		Problem: fmt.Sprintf("%s repeats its idempotency key with other parameters. In %s, %q changes:", c.Step, c.Label(), name) +
+			quote("first try: "+tables.Show(c.Parameters[name]), "retry:     "+tables.Show(inRetry)),
+		Remedy: "A provider such as Stripe rejects that, so one lost response blocks the work. Take each parameter from the\n" +
+			"message or request, and not from the clock, a serial number or a random value.",
+		Rule:    ruleTimeout,
+		Warning: parameterPrefix + name,
+	}
+}
+
+// dateInParameter reports today's date, which no retry within the test can change.
+func (k *Checker) dateInParameter(first, second sandbox.Record) (found []Finding) {
+	for _, c := range keyedCalls(first) {
+		for name, value := range c.Parameters {
+			constant := second.Calls.Has(func(again provider.Call) bool { return again.Parameters[name] == value })
+			if constant && k.FromClock(value, first) && !k.Start.Supplies(value) {
+				found = append(found, changedParameter(c, name, "another date, if it runs after midnight"))
+			}
+		}
+	}
+	return found
+}
