@@ -6,11 +6,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -18,7 +20,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
-// recordVariable names the file in which TestRecorded logs each invocation's process, schema and message.
+// recordVariable names the file in which TestRecorded logs each invocation's process and message.
 const recordVariable = "ACKAFTER_TEST_RECORD"
 
 // TestRecorded is run by TestFaultsHappen, in a process of its own.
@@ -30,15 +32,14 @@ func TestRecorded(t *testing.T) {
 	consumertest.Run(t, consumertest.Case{
 		Setup:    `create table accounts (id text primary key, balance bigint not null); insert into accounts values ('a', 0)`,
 		Messages: consumertest.JSON(payment{"a", 10}, payment{"a", 5}),
-		Worker: func(e consumertest.Env) consumer.Config[pgx.Tx] {
-			schema, _, _ := strings.Cut(e.Pool.Config().ConnConfig.RuntimeParams["search_path"], ",")
+		Worker: func(consumertest.Env) consumer.Config[pgx.Tx] {
 			return consumer.Config[pgx.Tx]{Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, p payment) error {
 				record, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 				if err != nil {
 					return err
 				}
 				defer record.Close()
-				if _, err := fmt.Fprintln(record, os.Getpid(), schema, id(ctx)); err != nil {
+				if _, err := fmt.Fprintln(record, os.Getpid(), id(ctx)); err != nil {
 					return err
 				}
 				return book(ctx, tx, p)
@@ -50,6 +51,8 @@ func TestRecorded(t *testing.T) {
 // Each fault causes the expected number of invocations, in the expected processes.
 func TestFaultsHappen(t *testing.T) {
 	t.Parallel()
+	got := recorded(t)
+	slices.Sort(got["two_workers_one_message"])
 	for name, want := range map[string]string{
 		"every_message_twice":     "A1 A2",
 		"stream_replayed":         "A1 A2",
@@ -71,44 +74,39 @@ func TestFaultsHappen(t *testing.T) {
 		"killed_after_ack":        "A1 B2",
 		"two_workers_one_message": "A1 A2",
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			require.Equal(t, want, recorded(t, name))
-		})
+		assert.Equal(t, want, strings.Join(got[name], " "), name)
 	}
 }
 
-// recorded returns which process handled which message under a fault. B is the successor of a killed process.
-func recorded(t *testing.T, fault string) string {
+// recorded returns which process handled which message under each fault. B is the successor of a killed process.
+// The faults run one at a time, and the test's output in the same file shows where each begins.
+func recorded(t *testing.T) map[string][]string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "record")
+	record, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	require.NoError(t, err)
+	defer record.Close()
 	program, err := os.Executable()
 	require.NoError(t, err)
-	cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestRecorded$/^fault$/^"+fault+"$", "-test.v")
+	cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestRecorded$", "-test.v", "-test.parallel=1")
 	cmd.Env = append(os.Environ(), recordVariable+"="+path, "DATABASE_URL="+pgtest.URL(t))
-	output, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", output)
-	require.Contains(t, string(output), "--- PASS: TestRecorded/fault/"+fault)
+	cmd.Stdout = record
+	cmd.Stderr = record
+	failed := cmd.Run()
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
+	require.NoError(t, failed, "%s", text)
 
-	survivor := fmt.Sprint(cmd.Process.Pid)
-	var calls []string
-	for line := range strings.Lines(string(text)) {
-		var process, schema, message string
-		_, err := fmt.Sscan(line, &process, &schema, &message)
-		require.NoError(t, err)
-		if strings.HasSuffix(strings.Trim(schema, `"`), "_1") || strings.HasSuffix(strings.Trim(schema, `"`), "_2") {
-			continue // the baseline runs
+	calls := map[string][]string{}
+	for _, section := range strings.Split(string(text), "=== CONT  TestRecorded/fault/")[1:] {
+		fault, _, _ := strings.Cut(section, "\n")
+		for _, match := range regexp.MustCompile(`(?m)^(\d+) message-(\d+)$`).FindAllStringSubmatch(section, -1) {
+			process := "A"
+			if match[1] == fmt.Sprint(cmd.Process.Pid) && strings.HasPrefix(fault, "killed") {
+				process = "B"
+			}
+			calls[fault] = append(calls[fault], process+match[2])
 		}
-		name := "A"
-		if process == survivor && strings.HasPrefix(fault, "killed") {
-			name = "B"
-		}
-		calls = append(calls, name+strings.TrimPrefix(message, "message-"))
 	}
-	if fault == "two_workers_one_message" {
-		slices.Sort(calls)
-	}
-	return strings.Join(calls, " ")
+	return calls
 }
