@@ -3,6 +3,7 @@ package idempotency_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -49,6 +50,21 @@ func TestUnusedTransactionIsLoggedOncePerRoute(t *testing.T) {
 			serve(h, request(path, "", "Idempotency-Key", fmt.Sprint(path, i)))
 		}
 		require.Equal(t, want, strings.Count(log.String(), "did not use its transaction"), path)
+	}
+}
+
+// An echo handler rejects its input by returning an error. A warning for that would use up the route's only one.
+func TestReturnedErrorDoesNotHideAnUnusedTransaction(t *testing.T) {
+	s := newShop(t)
+	var log strings.Builder
+	keys, err := idempotency.New(s.Pool, config{Schema: s.Schema, DatabaseTimeout: testTimeout,
+		Tenant: func(*http.Request) string { return "alice" }, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	require.NoError(t, err)
+	adapter := keys.Adapter("pay")
+	for _, result := range []error{errors.New("the amount is missing"), nil} {
+		err := adapter(httptest.NewRecorder(), request("/", ""), func(http.ResponseWriter, *http.Request) error { return result })
+		require.Equal(t, result, err)
+		require.Equal(t, result == nil, strings.Contains(log.String(), "did not use its transaction"))
 	}
 }
 
