@@ -43,7 +43,7 @@ func changedAfterRollback(sc *scenario) {
 	if len(missing) > 0 {
 		sc.report("It was committed with the result of this call:\n\n"+indent(strings.Join(earlier, "\n"))+
 			"\n\nBy itself, it makes this call instead:\n\n"+indent(strings.Join(missing, "\n")),
-			"Pass the values that the call depends on to steps.Do with steps.Input.")
+			"Pass the values that the call depends on to steps.Do with steps.Input, and return its ErrMismatch unchanged.")
 	}
 }
 

@@ -21,10 +21,15 @@ func (k *Checker) events(r sandbox.Record) []outbox.Event {
 }
 
 // repeatedEventID only warns if the events are equal, because the handler may rely on their receiver to merge them, or
-// if they may have different receivers.
+// if they may have different receivers. So it does if the test's messages may just lack the field that the ID is made from.
 func (k *Checker) repeatedEventID(r sandbox.Record) (found []Finding) {
 	describe := func(e outbox.Event) string {
 		return fmt.Sprintf("topic %q, key %q, type %q: %s", e.Topic, e.Key, e.Type, tables.Show(string(e.Body)))
+	}
+	remedy := "New work needs a new ID. Name the change or the occasion, and not only the account or order.\n" +
+		"If the ID comes from a field of the message, give the test's messages different values there."
+	if k.testsRequest() {
+		remedy = "Set the ID to operation.ID(ctx), with a different suffix for each further event."
 	}
 	type delivery struct{ receiver, id string }
 	earlier := map[delivery]outbox.Event{}
@@ -37,15 +42,17 @@ func (k *Checker) repeatedEventID(r sandbox.Record) (found []Finding) {
 		}
 		equal := first.Type == e.Type && tables.Mask(first.Body) == tables.Mask(e.Body)
 		oneReceiver := first.Destination == e.Destination && first.Topic == e.Topic && first.Key == e.Key
+		oneHandler := len(r.Operations) == 1
+		namesOnlyKey := e.Key != "" && strings.HasSuffix(e.ID, e.Key)
 		problem := "two different events have the ID %q, so their receiver handles only the first:"
 		if equal {
 			problem = "two events have the ID %q, so their receiver skips the second as a duplicate:"
 		}
 		found = append(found, Finding{
 			Problem: fmt.Sprintf(problem, e.ID) + quote(describe(first), describe(e)),
-			Remedy:  "New work needs a new ID. Name the change or the occasion, and not only the account or order.",
+			Remedy:  remedy,
 			Rule:    ruleEventID,
-			Warning: warningIf(equal || !oneReceiver, "repeated_event_id", e.Topic),
+			Warning: unlessCertain(!equal && oneReceiver && (oneHandler || namesOnlyKey), warning("repeated_event_id", e.Topic)),
 		})
 	}
 	return found
@@ -62,7 +69,7 @@ func (k *Checker) changingEventID(r, other sandbox.Record) (found []Finding) {
 		if !isDerived(e.ID) && !k.Start.Supplies(e.ID) && countID(other, e) == 0 {
 			found = append(found, Finding{
 				Problem: fmt.Sprintf("an event for %q has another ID when its work runs again, as after a restore, so it can take effect twice:", e.Topic) +
-					quote(e.ID),
+					quote("only in the first run: "+e.ID),
 				Remedy:  remedy,
 				Rule:    ruleEventID,
 				Warning: warning("changing_event_id", e.Topic),
@@ -141,7 +148,7 @@ func (k *Checker) operationAsEventID(r sandbox.Record) (found []Finding) {
 					"that value, so the event can be skipped as a duplicate of another.", e.Topic),
 				Remedy:  "In the handler of a message, leave the ID empty, or name the change.",
 				Rule:    ruleRequestID,
-				Warning: warningIf(isDeliberateCopy || !slices.Contains(r.Operations, e.ID), "operation_in_event_id", e.Topic),
+				Warning: unlessCertain(!isDeliberateCopy && slices.Contains(r.Operations, e.ID), warning("operation_in_event_id", e.Topic)),
 			})
 		}
 	}

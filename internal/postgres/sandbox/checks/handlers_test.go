@@ -39,8 +39,8 @@ var mistakesWithoutFaults = []pair{
 		purge := func(ctx context.Context, _ string) error { return inbox.AfterCommit(ctx, func(context.Context) {}) }
 		return errors.Join(purge(ctx, ""), s.do(ctx, either(s, purge, succeed)))
 	}},
-	{"receipts", `two different events have the ID "receipt"`, func(ctx context.Context, s shop) error {
-		return s.write(ctx, outbox.Event{ID: either(s, "receipt", s.order), Body: []byte(s.order)})
+	{"receipts", `two different events have the ID "receipt-alice"`, func(ctx context.Context, s shop) error {
+		return s.write(ctx, outbox.Event{ID: "receipt-" + either(s, "alice", s.order), Key: "alice", Body: []byte(s.order)})
 	}},
 	{"inherited", `"inherited" takes its ID from operation.ID`, func(ctx context.Context, s shop) error {
 		return s.write(ctx, outbox.Event{ID: either(s, operation.ID(ctx), "")})
@@ -104,6 +104,12 @@ var warningsWithoutFaults = []pair{
 	{"equal", "repeated_event_id:equal", func(ctx context.Context, s shop) error {
 		return errors.Join(s.write(ctx, outbox.Event{ID: s.order}), either(s, s, s.in("audit")).write(ctx, outbox.Event{ID: s.order}))
 	}},
+	{"unfilled", "repeated_event_id:unfilled", func(ctx context.Context, s shop) error {
+		return s.write(ctx, outbox.Event{ID: "receipt-" + either(s, "", s.order), Key: "alice", Body: []byte(s.order)})
+	}},
+	{"sdk", "client_retry:sdk", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, _ string) error { return s.send(ctx, either(s, rand.Text(), "")) }, steps.WithoutKeys())
+	}},
 	{"random", "changing_event_id:random", func(ctx context.Context, s shop) error {
 		return s.write(ctx, outbox.Event{ID: either(s, rand.Text(), s.order)})
 	}},
@@ -139,6 +145,9 @@ var mistakesInFaults = []pair{
 				}
 			}
 		}, either(s, steps.WithoutKeys(), steps.Option{}))
+	}},
+	{"path", `"path" changes.*/path/1.*/path/2`, func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.in(fmt.Sprint(either(s, consumer.MessageFrom(ctx).Attempt, 1))).send)
 	}},
 	{"attempt", `another idempotency key.*attempt-a1.*attempt-a2`, func(ctx context.Context, s shop) error {
 		return s.post(ctx, fmt.Sprint(s.order, either(s, consumer.MessageFrom(ctx).Attempt, 1)))

@@ -29,7 +29,7 @@ func keyRemedy(c provider.Call) string {
 
 // readRemedy is for a POST that cannot be told from one with an effect.
 func readRemedy(c provider.Call) string {
-	return fmt.Sprintf("\nIf the request is safe to repeat, like a login or a search, list %q in Case.Ignore.", c.Label())
+	return fmt.Sprintf("\nOnly if the request changes nothing, like a login or a search, list %q in Case.Ignore.", c.Label())
 }
 
 // keyedCalls returns the requests that their provider deduplicates.
@@ -58,7 +58,7 @@ func (k *Checker) changingKey(first, second sandbox.Record) (found []Finding) {
 		if key == "" || first.Calls.Has(func(other provider.Call) bool { return other.Key() == key }) {
 			continue
 		}
-		remedy := keyRemedy(c) + readRemedy(c)
+		remedy := keyRemedy(c)
 		if key == c.Step.Key {
 			remedy = "The key is derived from the step's scope and name. Take both from the message or request, as Store.FromContext does."
 		}
@@ -67,26 +67,33 @@ func (k *Checker) changingKey(first, second sandbox.Record) (found []Finding) {
 				quote(c.Target(), provider.KeyHeader+": "+key),
 			Remedy:  remedy,
 			Rule:    ruleCharge,
-			Warning: warningIf(k.testsRequest() && c.Mentions(c.Step.Key), "changing_key", subjectOf(c)),
+			Warning: unlessCertain(!k.testsRequest() || !c.Mentions(c.Step.Key), warning("changing_key", subjectOf(c))),
 		})
 	}
 	return found
 }
 
+// keyWithoutKeys only warns of a key that is not the step's, because an SDK may generate one that its provider honors.
 func keyWithoutKeys(r sandbox.Record) (found []Finding) {
 	for _, c := range r.Calls {
-		hasHeader := cmp.Or(c.Header.Get(provider.KeyHeader), c.Header.Get("X-"+provider.KeyHeader)) != ""
+		header := resendHeader(c)
 		canResend := c.Body == nil || c.Body == http.NoBody || c.GetBody != nil
-		if c.Adds() && c.Step.WithoutKeys && hasHeader && canResend {
+		if c.Adds() && c.Step.WithoutKeys && header != "" && canResend {
 			found = append(found, Finding{
 				Problem: fmt.Sprintf("%s is WithoutKeys, but sends an Idempotency-Key header. After a lost connection, net/http\n"+
 					"sends such a request again, and the provider acts twice.", c.Step),
-				Remedy: "Remove the header. If the provider does deduplicate by it, remove WithoutKeys instead.",
-				Rule:   ruleWithoutKeys,
+				Remedy:  "Remove the header, or use keyclient.Transport. If the provider honors keys, send the step's key and remove WithoutKeys.",
+				Rule:    ruleWithoutKeys,
+				Warning: unlessCertain(header == c.Step.Key, warning("client_retry", c.Step.Name)),
 			})
 		}
 	}
 	return found
+}
+
+// resendHeader returns the value of a header that lets net/http send c again.
+func resendHeader(c provider.Call) string {
+	return cmp.Or(c.Header.Get(provider.KeyHeader), c.Header.Get("X-"+provider.KeyHeader))
 }
 
 // sharedKey only warns, because some providers keep the keys of each endpoint apart, and a key that names an order may be
@@ -129,11 +136,14 @@ func (k *Checker) retries(r sandbox.Record) (found []Finding) {
 		later := alike.Where(func(other provider.Call) bool { return other.Attempt.Number > c.Attempt.Number })
 		next := later.Where(func(other provider.Call) bool { return other.Attempt == later[0].Attempt })
 		sameKey := next.Where(func(retry provider.Call) bool { return retry.Key() == c.Key() })
+		own := alike.Where(func(other provider.Call) bool { return other.Attempt == c.Attempt })
 		newKey := next.Where(func(retry provider.Call) bool {
-			return !alike.Has(func(old provider.Call) bool { return old.Attempt == c.Attempt && old.Key() == retry.Key() })
+			return !own.Has(func(old provider.Call) bool { return old.Key() == retry.Key() })
 		})
 		switch {
 		case sameKey.Has(func(retry provider.Call) bool { return len(k.differences(c, retry)) == 0 }):
+		case len(sameKey) == 1 && len(own) == 1 && c.URL.Path != sameKey[0].URL.Path:
+			found = append(found, k.changedPath(c, sameKey[0]))
 		case len(sameKey) > 0:
 			for _, name := range k.differences(c, sameKey[0]) {
 				found = append(found, changedParameter(c, name, sameKey[0].Parameters[name]))
@@ -153,7 +163,7 @@ func changedKey(c, retry provider.Call) Finding {
 			quote(c.Target(), "first try: "+c.Key(), "retry:     "+retry.Key()),
 		Remedy:  keyRemedy(c),
 		Rule:    ruleTimeout,
-		Warning: warningIf(harmless, "changing_key", subjectOf(c)),
+		Warning: unlessCertain(!harmless, warning("changing_key", subjectOf(c))),
 	}
 }
 
@@ -167,6 +177,13 @@ func changedParameter(c provider.Call, name, inRetry string) Finding {
 		Rule:    ruleTimeout,
 		Warning: parameterPrefix + name,
 	}
+}
+
+// changedPath is certain for a message whose key is in the header, because providers can scope those keys by path.
+func (k *Checker) changedPath(c, retry provider.Call) Finding {
+	f := changedParameter(c, "path", retry.URL.Path)
+	f.Warning = unlessCertain(!k.testsRequest() && c.Header.Get(provider.KeyHeader) != "", f.Warning)
+	return f
 }
 
 // dateInParameter reports today's date, which no retry within the test can change.

@@ -38,7 +38,7 @@ func (k *Checker) stepWarnings(r sandbox.Record) (found []Finding) {
 			Problem: fmt.Sprintf("the step %q logged a warning:", w.Step),
 			Remedy:  w.Message,
 			Rule:    RuleStep,
-			Warning: warningIf(!k.FailOnStepWarnings, "step_warning", w.Step),
+			Warning: unlessCertain(k.FailOnStepWarnings, warning("step_warning", w.Step)),
 		})
 	}
 	return found
@@ -122,7 +122,7 @@ func missingUndo(r sandbox.Record) (found []Finding) {
 					Problem: fmt.Sprintf("%s keeps its effect, although %s compensates. No call of steps.Undo names that step:", s, undo.Attempt.Work) +
 						quote("Do:   "+fullName(s), "Undo: "+fullName(undo)),
 					Remedy:  "Call Undo for every step of the saga, with the same name and the same scope as Do.",
-					Rule:    ruleSaga,
+					Rule:    RuleSaga,
 					Warning: warning("missing_undo", s.Name),
 				})
 			}
