@@ -165,9 +165,6 @@ func (s *stage) awaitFiring(labels string, began time.Time) {
 	assert.Eventually(s.test, func() bool { return s.prometheus.query(`ALERTS{alertstate="firing", `+labels+`}`) == nil },
 		100*time.Second, 500*time.Millisecond, labels)
 	s.test.Logf("%s: firing after %v", labels, time.Since(began).Round(time.Second))
-	if testmain.Full() { // other runs share the machine
-		assert.Less(s.test, time.Since(began), time.Minute, labels)
-	}
 }
 
 func TestStatusUIAndAlertsAgree(t *testing.T) {

@@ -15,10 +15,16 @@ import (
 
 func TestManualsRuleForAPeriodicJob(t *testing.T) {
 	t.Parallel()
-	promtool := servers.RequireProgram(t, "promtool")
 	block := regexp.MustCompile("```promql\n(.*periodic_last_success.*)\n").FindSubmatch(must(os.ReadFile("../docs/operating.md")))
 	require.NotNil(t, block)
-	cases := strings.ReplaceAll(string(must(os.ReadFile("testdata/job_rule.yml"))), "RULE", string(block[1]))
+	testRules(t, "testdata/job_rule.yml", "RULE", string(block[1]))
+}
+
+// testRules runs the cases of a file in the simulated time of promtool, after replacing each placeholder by its text.
+func testRules(t *testing.T, file string, placeholdersAndTexts ...string) {
+	t.Helper()
+	promtool := servers.RequireProgram(t, "promtool")
+	cases := strings.NewReplacer(placeholdersAndTexts...).Replace(string(must(os.ReadFile(file))))
 	path := filepath.Join(t.TempDir(), "cases.yml")
 	require.NoError(t, os.WriteFile(path, []byte(cases), 0o600))
 
