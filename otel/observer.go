@@ -31,7 +31,7 @@ func NewObserver(cfg Config) (operation.Observer, error) {
 	errs := []error{sentErr, deletedErr}
 	kind := func(name string, key attribute.Key, description string) activityKind {
 		h, err := m.Float64Histogram("ackafter."+name+".duration", metric.WithUnit("s"), metric.WithDescription(description),
-			metric.WithExplicitBucketBoundaries(.005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 300, 3600))
+			metric.WithExplicitBucketBoundaries(.005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 15, 20, 30, 60, 300, 3600))
 		errs = append(errs, err)
 		return activityKind{h, key}
 	}
