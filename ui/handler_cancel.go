@@ -20,5 +20,5 @@ func (h *Handler) cancel(w http.ResponseWriter, r *http.Request) error {
 	if err := operator.CancelEvent(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"), h.actor(r), note); err != nil {
 		return err
 	}
-	return redirect(w, "outbox")
+	return redirect(w, "outbox?canceled")
 }

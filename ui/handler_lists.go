@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/status"
@@ -114,14 +116,29 @@ func (h *Handler) causes(ctx context.Context, f failures.Filter, groups []failur
 	return causes, nil
 }
 
+// messageList is a page of messages, with the key of each.
+type messageList struct {
+	failures.Page
+	Keys [][]byte
+}
+
+type (
+	pageReader func(context.Context, failures.Filter, failures.ListOptions) (failures.Page, error)
+	keyReader  func(context.Context, *pgxpool.Pool, string, []failures.Summary) ([][]byte, error)
+)
+
 // messages returns a route that pages through the result of read.
-func (h *Handler) messages(title string, read func(context.Context, failures.Filter, failures.ListOptions) (failures.Page, error)) route {
+func (h *Handler) messages(title string, read pageReader, readKeys keyReader) route {
 	return route{get: filtered(func(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
 		list, err := read(r.Context(), f, failures.ListOptions{Limit: pageSize, After: failures.Cursor(r.URL.Query().Get("after"))})
 		if err != nil {
 			return err
 		}
-		return h.render(w, r, page{Template: "messages", Title: title, Tab: "failed", Data: list})
+		keys, err := readKeys(r.Context(), h.pool, h.cfg.Schema, list.Messages)
+		if err != nil {
+			return err
+		}
+		return h.render(w, r, page{Template: "messages", Title: title, Tab: "failed", Data: messageList{list, keys}})
 	})}
 }
 

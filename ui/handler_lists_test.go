@@ -3,6 +3,7 @@ package ui_test
 import (
 	"flag"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -10,7 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/testutil/operatortest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/ui"
 )
@@ -40,6 +43,30 @@ func TestListsAreTruncatedOrPaginated(t *testing.T) {
 	require.Contains(t, s.get(200, find(first, `rel="next" href="(.*?)"`)), "payment 550:")
 	require.Contains(t, s.get(200, "messages?type=other"), "No failed message matches")
 	require.Contains(t, s.get(200, "messages?since=2999-01-01"), "is in the future")
+}
+
+func TestListsShowTheKeyOfEachMessage(t *testing.T) {
+	s := openSite(t)
+	cases := []struct{ subscriber, key, cell string }{
+		{"billing", "acct-7", "<code>acct-7</code>"},
+		{"binary", "\x00\xff<b>", `<code>\x00\xff&lt;b&gt;</code>`},
+		{"long", strings.Repeat("é", 5000), "<code>" + strings.Repeat("é", 80) + "…</code>"},
+		{"keyless", "", "-"},
+	}
+	for _, c := range cases {
+		m := operatortest.Payment("m1", "{}")
+		m.Key = []byte(c.key)
+		s.SetAside(c.subscriber, m, consumer.ReasonFailed, "no")
+	}
+	requireKeys := func(path string) {
+		page := s.get(200, path)
+		for _, c := range cases {
+			require.Regexp(t, regexp.QuoteMeta(c.cell)+`\s*<td class="nowrap">`+c.subscriber, page)
+		}
+	}
+	requireKeys("messages")
+	s.post(303, "discard-all?reason=failed", "", "note=obsolete")
+	requireKeys("discarded")
 }
 
 // BenchmarkFirstPage renders 50 failure groups, before and after a vacuum.
