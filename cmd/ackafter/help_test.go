@@ -25,3 +25,9 @@ func TestFlagsTakeOneOrTwoDashes(t *testing.T) {
 	s.run(0, "resume billing --actor two")
 	require.Regexp(t, `(?s)two +resume.*one +pause`, s.run(0, "history"))
 }
+
+func TestHelpOfRetryHasItsExitCodes(t *testing.T) {
+	t.Parallel()
+	s := &shell{t: t}
+	s.requireOutput(0, "failures retry --help", "With several IDs, the exit code is 1")
+}
