@@ -70,7 +70,7 @@ func idHint(m *Message, err error) string {
 	case len(names) > 0:
 		return " (it has the headers " + listHeaders(names, ", ") + ")"
 	case m.Body == nil && m.ID == "":
-		return " (it is a tombstone without headers: let consumer.Config.MessageID use PositionID for those; see docs/messages.md)"
+		return " (it is a tombstone without headers: let consumer.Config.MessageID use PositionID for those; see docs/formats.md)"
 	case errors.As(err, new(*missingHeadersError)):
 		return " (it has no headers)"
 	}
