@@ -160,13 +160,13 @@ func (d delivery) ack(t *testing.T) {
 // worker runs a source and passes on what it delivers.
 type worker struct {
 	t      *testing.T
-	source *rabbitmq.Source
+	source fullSource
 	cancel context.CancelFunc
 	got    chan delivery
 	done   chan error
 }
 
-func start(t *testing.T, s *rabbitmq.Source) *worker {
+func start(t *testing.T, s fullSource) *worker {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &worker{t: t, source: s, cancel: cancel, got: make(chan delivery), done: make(chan error, 1)}
 	go func() { w.done <- s.Run(ctx, w.serve) }()
