@@ -37,12 +37,9 @@ func TestRabbitMQ(t *testing.T) {
 
 // declare creates a queue whose leader is node.
 func declare(t *testing.T, node *servers.RabbitMQ, queue string, args amqp.Table) {
-	conn, err := amqp.Dial(node.URL())
-	require.NoError(t, err)
+	conn, ch := connect(t, node.URL())
 	defer conn.Close()
-	ch, err := conn.Channel()
-	require.NoError(t, err)
-	_, err = ch.QueueDeclare(queue, true, false, false, false, args)
+	_, err := ch.QueueDeclare(queue, true, false, false, false, args)
 	require.NoError(t, err)
 }
 
