@@ -26,16 +26,24 @@ type target struct {
 	start    func(ctx context.Context, dir string) (version string, stop func() error, err error)
 	packages []string // directories
 	tests    string   // a pattern; empty means all
+	// clusterTests is a pattern for further tests in test/cluster. Empty means none.
+	clusterTests string
 }
 
 func targets() []target {
 	database := append(databasePackages(), "consumer/consumertest", "test/size")
 	return []target{
-		{"postgresql-13", conda("postgresql=13"), startPostgreSQL, database, ""},
-		{"postgresql-18", conda("postgresql=18"), startPostgreSQL, database, ""},
-		{"pgbouncer-1.25", buildPgBouncer("pgbouncer_1_25_2"), findPgBouncer, append([]string{"test/e2e"}, database...), "PgBouncer"},
-		{"rabbitmq-4.2", conda("rabbitmq-server=4.2"), startRabbitMQ, []string{"brokers/rabbitmq"}, ""},
-		{"kafka-3.9", nil, startKafka3, []string{"brokers/kafka", "test/interop/kfake"}, ""},
+		{name: "postgresql-13", install: conda("postgresql=13"), start: startPostgreSQL, packages: database},
+		{name: "postgresql-18", install: conda("postgresql=18"), start: startPostgreSQL, packages: database},
+		{
+			name: "pgbouncer-1.25", install: buildPgBouncer("pgbouncer_1_25_2"), start: findPgBouncer,
+			packages: append([]string{"test/e2e"}, database...), tests: "PgBouncer",
+		},
+		{
+			name: "rabbitmq-4.2", install: conda("rabbitmq-server=4.2"), start: startRabbitMQ,
+			packages: []string{"brokers/rabbitmq"}, clusterTests: "MergedQueues",
+		},
+		{name: "kafka-3.9", start: startKafka3, packages: []string{"brokers/kafka", "test/interop/kfake"}},
 	}
 }
 
@@ -87,6 +95,9 @@ func (t target) test(ctx context.Context, pattern string) (r result, err error) 
 	}
 	r.version = version
 	err = r.goTest(ctx, t.packages, cmp.Or(pattern, t.tests))
+	if err == nil && t.clusterTests != "" {
+		err = r.goTest(ctx, []string{"test/cluster"}, cmp.Or(pattern, t.clusterTests), "cluster")
+	}
 	return r, err
 }
 
