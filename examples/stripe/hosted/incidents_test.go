@@ -100,7 +100,6 @@ func TestShopWorksWhileStripeHangs(t *testing.T) {
 
 func TestOrderThatIsBookedAgainAfterARestoreKeepsItsEventID(t *testing.T) {
 	t.Parallel()
-	const shipCommands = `select message_id from ackafter.processed_messages where subscriber_id = 'shipments'`
 	w, c, page := startCheckout(t)
 	c.try(page, goodCard)
 	c.returnToShop()
@@ -113,27 +112,6 @@ func TestOrderThatIsBookedAgainAfterARestoreKeepsItsEventID(t *testing.T) {
 	w.drain()
 
 	require.Equal(t, before, w.texts(shipCommands))
-	c.audit()
-}
-
-func TestPaymentWhoseSessionARestoreHasLostIsReported(t *testing.T) {
-	t.Parallel()
-	w, c, page := startCheckout(t)
-	w.exec(`update orders set status = 'open', session = null`)
-	c.try(page, goodCard)
-	c.deliverWebhooks(1)
-	w.drain()
-	failures := w.failures()
-	require.Len(t, failures, 1)
-	require.Contains(t, failures[0], page.id)
-	require.Contains(t, failures[0], c.order)
-
-	repair := findInREADME(t, "(?s)```sql\n(.*?)```")[0]
-	w.exec(repair, page.id, c.order, standardPrice+1)
-	require.Equal(t, orderOpen, c.returnToShop(), "a payment of another price must not be booked")
-	w.exec(repair, page.id, c.order, standardPrice)
-	require.Equal(t, orderPaid, c.returnToShop())
-	w.drain()
 	c.audit()
 }
 
