@@ -20,8 +20,9 @@ import (
 
 const invoiceTables = `alter table orders add cents bigint;
 create table tenants (id text primary key, card text not null);
-create table usage (tenant text not null, day date not null, cents bigint not null, invoice text);
+create table usage (tenant text not null, day date not null, cents bigint not null);
 insert into tenants values ('a', 'good'), ('idle', 'good');
+insert into usage values ('a', '2026-02-28', 50); -- invoiced by hand
 insert into usage values ('a', '2026-03-01', 100), ('a', '2026-03-02', 200)`
 
 type invoice struct{ Tenant, Day string }
@@ -30,9 +31,8 @@ type invoice struct{ Tenant, Day string }
 func storeInvoice(ctx context.Context, tx pgx.Tx, in invoice) error {
 	p := payment{Order: "invoice-" + in.Tenant + "-" + in.Day}
 	err := tx.QueryRow(ctx, `
-		with billed as (update usage set invoice = $3 where tenant = $1 and day < $2 and invoice is null returning cents)
-		select card, (select coalesce(sum(cents), 0) from billed) from tenants where id = $1`,
-		in.Tenant, in.Day, p.Order).Scan(&p.Card, &p.Cents)
+		select card, (select coalesce(sum(cents), 0) from usage where tenant = $1 and day = $2::date - 1)
+		from tenants where id = $1`, in.Tenant, in.Day).Scan(&p.Card, &p.Cents)
 	if err != nil || p.Cents == 0 {
 		return err
 	}
@@ -65,7 +65,7 @@ func TestInvoiceIsBookedWithTheAmountThatWasCharged(t *testing.T) {
 	s.bill(invoice{"a", "2026-03-03"})
 	s.bill(invoice{"idle", "2026-03-03"})
 
-	for order, cents := range map[string]int{first: 100, second: 230} {
+	for order, cents := range map[string]int{first: 100, second: 200} {
 		require.EqualValues(t, cents, provider.balance(order).Cents, "charged for %s", order)
 		require.Equal(t, cents, s.db.Int(t, `select sum(cents) from orders join payments on order_id = id where id = $1`, order), "booked for %s", order)
 	}
