@@ -69,7 +69,7 @@ func TestHandlersUnderFaults(t *testing.T) {
 		}),
 		Messages: []*consumer.Message{
 			message("charge", first.ID, first),
-			message("book", "", charge{Order: second}), // a webhook has no key
+			message("book", "ch_E-2", charge{Order: second}),
 			message("ship", second.ID, second),
 			message("audit", "audit-ledger", ackafter.Tick{}),
 		},
