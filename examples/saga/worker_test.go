@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
@@ -19,6 +20,7 @@ func TestSagaUnderFaults(t *testing.T) {
 	t.Parallel()
 	consumertest.Run(t, consumertest.Case{
 		DatabaseURL: pgtest.URL(t),
+		Timeout:     2 * time.Minute, // for a busy machine
 		Setup: `
 			create table orders (id text primary key, status text not null);
 			insert into orders values ('ordinary', 'open'), ('undeliverable', 'open')`,

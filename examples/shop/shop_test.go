@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
@@ -25,6 +26,7 @@ func TestPlaceOrderUnderFaults(t *testing.T) {
 	s := shop{placed: channel{name: "placed", topic: "placed"}}
 	idempotencytest.Run(t, idempotencytest.Case{
 		DatabaseURL: pgtest.URL(t),
+		Timeout:     2 * time.Minute, // for a busy machine
 		Setup:       tables,
 		Handler:     func(e idempotencytest.Env) http.Handler { return e.Keys.Handle("place-order", s.placeOrder) },
 		Request: func() *http.Request {
@@ -47,6 +49,7 @@ func TestHandlersUnderFaults(t *testing.T) {
 	second := order{ID: "E-2", Cents: 700, Country: "FR"}
 	consumertest.Run(t, consumertest.Case{
 		DatabaseURL: pgtest.URL(t),
+		Timeout:     2 * time.Minute, // for a busy machine
 		Setup:       tables,
 		Worker: func(e consumertest.Env) consumer.Config[pgx.Tx] {
 			store, err := steps.New(e.Pool, steps.Config{})

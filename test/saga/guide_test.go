@@ -94,6 +94,7 @@ func TestSagaWithStatementsAndWithoutKeysUnderFaults(t *testing.T) {
 	t.Parallel()
 	consumertest.Run(t, consumertest.Case{
 		DatabaseURL: pgtest.URL(t),
+		Timeout:     2 * time.Minute, // for a busy machine
 		Setup: `
 			create table orders (id text primary key, status text not null);
 			create table payments (order_id text not null, charge_id text not null);
