@@ -1,85 +1,47 @@
 package webhook
 
 import (
-	"context"
 	"errors"
 	"sync"
-	"time"
 )
 
 const (
-	// maxActive requests are verified and stored at once. They may wait for Config.StoreTimeout, which
-	// lets them outlast a short failover.
-	maxActive = 256
-	// maxAdmitted also counts the requests that wait for their turn.
+	// maxAdmitted requests may wait for the verifier or the database.
 	maxAdmitted = 4096
-	// stallTimeout is how long those keep waiting while no request completes.
-	stallTimeout = time.Second
+	// maxExemptBytes of their bodies do not count against Config.MaxBufferedBytes. Without this limit, a long outage
+	// could add maxAdmitted * smallBody, or 256 MiB.
+	maxExemptBytes = 64 << 20
 )
 
 var errOverloaded = errors.New("too many requests are waiting for the database or the verifier")
 
-// admission bounds the requests that wait for the database. It is safe for concurrent use.
+// admission bounds the number and the memory of waiting requests. The zero value is ready for concurrent use.
 type admission struct {
-	active chan struct{}
-
-	mu           sync.Mutex
-	admitted     int
-	lastProgress time.Time
+	mu          sync.Mutex
+	requests    int
+	exemptBytes int64
 }
 
-func newAdmission() *admission { return &admission{active: make(chan struct{}, maxActive)} }
-
-// enter reports whether a request may proceed. If so, the caller must call leave.
-func (a *admission) enter(ctx context.Context) bool {
-	if a.count(1) <= maxAdmitted && a.awaitTurn(ctx) {
-		return true
+// enter admits a request whose body has been read. If it succeeds, the caller must call leave.
+func (a *admission) enter(body *bodyBuffer) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.requests == maxAdmitted {
+		return errOverloaded
 	}
-	a.count(-1)
-	return false
-}
-
-func (a *admission) awaitTurn(ctx context.Context) bool {
-	select {
-	case a.active <- struct{}{}:
-		return true
-	default:
-	}
-	for wait := a.untilStall(); wait > 0; wait = a.untilStall() {
-		select {
-		case a.active <- struct{}{}:
-			return true
-		case <-ctx.Done():
-			return false
-		case <-time.After(wait):
+	if a.exemptBytes+body.exempt() > maxExemptBytes {
+		if err := body.charge(body.exempt()); err != nil {
+			return err
 		}
 	}
-	return false
+	a.requests++
+	a.exemptBytes += body.exempt()
+	return nil
 }
 
-// leave ends a request. completed is false if an outage ended it.
-func (a *admission) leave(completed bool) {
-	<-a.active
+func (a *admission) leave(body *bodyBuffer) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.admitted--
-	if completed {
-		a.lastProgress = time.Now()
-	}
-}
-
-func (a *admission) count(delta int) int {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.admitted == 0 {
-		a.lastProgress = time.Now()
-	}
-	a.admitted += delta
-	return a.admitted
-}
-
-func (a *admission) untilStall() time.Duration {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return stallTimeout - time.Since(a.lastProgress)
+	a.requests--
+	a.exemptBytes -= body.exempt()
 }

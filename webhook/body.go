@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 )
 
-// smallBody is the number of bytes per request that do not count against Config.MaxBufferedBytes.
+// smallBody is the number of bytes per request that do not count against Config.MaxBufferedBytes; but see maxExemptBytes.
 const smallBody = 64 << 10
 
 var (
@@ -36,8 +36,10 @@ func (b *bodyBuffer) read(r *http.Request, maxBytes int64) error {
 		first = min(r.ContentLength+1, smallBody) // the extra byte detects EOF without growing
 	}
 	for {
-		if size := int64(len(b.bytes)); size == int64(cap(b.bytes)) && !b.grow(min(max(2*size, first), maxBytes+1)) {
-			return errBusy
+		if size := int64(len(b.bytes)); size == int64(cap(b.bytes)) {
+			if err := b.grow(min(max(2*size, first), maxBytes+1)); err != nil {
+				return err
+			}
 		}
 		n, err := r.Body.Read(b.bytes[len(b.bytes):cap(b.bytes)])
 		b.bytes = b.bytes[:len(b.bytes)+n]
@@ -54,16 +56,27 @@ func (b *bodyBuffer) read(r *http.Request, maxBytes int64) error {
 	}
 }
 
-func (b *bodyBuffer) grow(size int64) bool {
+func (b *bodyBuffer) grow(size int64) error {
 	if more := size - smallBody - b.charged; more > 0 {
-		b.charged += more
-		if b.used.Add(more) > b.limit {
-			return false
+		if err := b.charge(more); err != nil {
+			return err
 		}
 	}
 	b.bytes = append(make([]byte, 0, size), b.bytes...)
-	return true
+	return nil
 }
+
+// charge counts n more bytes against the limit until release, even if they exceed it.
+func (b *bodyBuffer) charge(n int64) error {
+	b.charged += n
+	if b.used.Add(n) > b.limit {
+		return errBusy
+	}
+	return nil
+}
+
+// exempt returns the number of bytes that b holds without counting them against the limit.
+func (b *bodyBuffer) exempt() int64 { return max(int64(cap(b.bytes))-b.charged, 0) }
 
 func (b *bodyBuffer) release() { b.used.Add(-b.charged) }
 
