@@ -21,8 +21,8 @@ import (
 // such as "https://example.com". It accepts forms, JSON and, with Config.AllowGET, GET requests.
 //
 // The ID is a hash of the signed URL and parameters, because one SID has many callbacks. It ignores
-// the RetryCount of Conversations. If a caller presses the same digit twice, the second request can
-// have the same ID, and is then skipped.
+// the RetryCount of Conversations. If a person on a phone call presses the same digit twice, the second
+// request can have the same ID, and is then skipped.
 //
 // Twilio sends no type and signs no timestamp. The response is an empty TwiML document.
 func Twilio(baseURL string, secrets ...string) Verifier {

@@ -19,7 +19,7 @@ import (
 type Outcome int
 
 const (
-	// Final is a result, usually a commit, that holds for every item of the group.
+	// Final is the result of every item of the group: a commit, or an error that no retry can change.
 	Final Outcome = iota
 	// Rejected means that at least one item can never be written.
 	Rejected
@@ -34,7 +34,7 @@ const (
 type WriteFunc[T any] func(ctx context.Context, items []T) (Outcome, error)
 
 var (
-	errWaiting  = errors.New("this or earlier deliveries are still waiting for the database, or for connections of the pool")
+	errWaiting  = errors.New("still waiting for the database, or for a connection of the pool")
 	errPanicked = errors.New("a hook or tracer of the pool has panicked")
 )
 
@@ -45,7 +45,7 @@ type Committer[T any] struct {
 
 	mu       sync.Mutex
 	schedule schedule[T]
-	timer    *time.Timer // ends a delay of the schedule; nil before the first one
+	timer    *time.Timer // ends a delay of the schedule; nil before the first delay
 }
 
 // New returns a committer that makes up to writers concurrent calls of write. The timeout applies to each item.
@@ -82,12 +82,18 @@ func (c *Committer[T]) add(e *entry[T]) {
 
 // attempt writes g once. If that panics, the rest of the group is retried without its leader.
 func (c *Committer[T]) attempt(ctx context.Context, g *group[T]) {
+	if len(g.entries) > 1 {
+		// Otherwise one connection that stops responding would use up the time of all these items.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout/3)
+		defer cancel()
+	}
 	outcome, err := Transient, errPanicked
 	defer func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if errors.Is(err, errPanicked) {
-			g.entries = g.entries[:len(g.entries)-1]
+			g.dropLeader()
 		}
 		for _, e := range c.schedule.finish(g, outcome, err, time.Now()) {
 			e.result <- err

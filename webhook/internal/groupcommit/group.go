@@ -13,10 +13,21 @@ type entry[T any] struct {
 	result chan error
 
 	// Only the schedule changes these.
-	cause   error     // of the last failure
-	suspect bool      // the item may have caused that failure, so it is written alone
-	retryAt time.Time // while the entry is in schedule.delayed
+	cause    error // of the last failure
+	standing standing
 }
+
+// standing says how likely an item is to fail a group.
+type standing int
+
+const (
+	// trusted items share groups.
+	trusted standing = iota
+	// A suspect may have caused a failure. It is retried at once, and alone.
+	suspect
+	// A failing item has failed as a suspect too. Such items take turns, so that they leave the writers to others.
+	failing
+)
 
 // group is one attempt to commit some entries.
 type group[T any] struct {
@@ -25,6 +36,8 @@ type group[T any] struct {
 }
 
 func (g *group[T]) leader() *entry[T] { return g.entries[len(g.entries)-1] }
+
+func (g *group[T]) dropLeader() { g.entries = g.entries[:len(g.entries)-1] }
 
 func (g *group[T]) items() []T {
 	items := make([]T, len(g.entries))

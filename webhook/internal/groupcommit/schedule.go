@@ -13,7 +13,7 @@ const (
 
 	// retryDelay is the time between attempts that keep failing. On a read-only server, each opens connections.
 	retryDelay = 250 * time.Millisecond
-	// stallTimeout is the time after which an attempt counts as stalled.
+	// stallTimeout is how long an attempt that does not end can keep the next one from starting.
 	stallTimeout = time.Second
 	// serialPeriod limits how long order takes precedence over throughput.
 	serialPeriod = 2 * time.Second
@@ -27,8 +27,8 @@ const (
 	parallel mode = iota
 	// paused follows each attempt that finds an outage. No group starts for retryDelay.
 	paused
-	// serial follows a pause or a stall, for serialPeriod or until nothing waits. A group starts when the previous one
-	// has ended or stalled. That keeps the order of arrival, and does not flood a recovering server with connections.
+	// serial follows a pause or a stall, for serialPeriod. A group starts when the previous one has ended or stalled.
+	// That keeps the order of arrival, and does not flood a recovering server with connections.
 	serial
 )
 
@@ -40,12 +40,15 @@ type schedule[T any] struct {
 
 	waiting []*entry[T] // sorted by deadline
 	running []*group[T] // sorted by began
-	delayed []*entry[T] // suspects that have failed again, sorted by retryAt
+	delayed []*entry[T] // failing entries; the last one has the next turn
 
-	mode      mode
-	modeEnds  time.Time // unless the mode is parallel
-	groupSize int       // how many entries fit into target, judging by the last attempt
-	margin    time.Duration
+	nextTurn time.Time // no failing entry is retried before then
+
+	mode     mode
+	modeEnds time.Time // unless the mode is parallel
+
+	lastTook  time.Duration // the duration of the last attempt
+	groupSize int           // how many entries fit into target, judging by that attempt
 }
 
 func newSchedule[T any](writers int, timeout time.Duration) schedule[T] {
@@ -66,7 +69,7 @@ func (s *schedule[T]) expiring(t time.Time) int {
 func (s *schedule[T]) start(now time.Time) []*group[T] {
 	s.advance(now)
 	var started []*group[T]
-	for len(s.waiting) > 0 && s.hasCapacity() && !now.Before(s.nextStart()) {
+	for len(s.waiting) > 0 && len(s.running) < s.writers && !now.Before(s.nextStart()) {
 		g := &group[T]{entries: s.take(now), began: now}
 		s.running = append(s.running, g)
 		started = append(started, g)
@@ -76,9 +79,8 @@ func (s *schedule[T]) start(now time.Time) []*group[T] {
 
 // advance makes the changes that depend only on the time.
 func (s *schedule[T]) advance(now time.Time) {
-	for len(s.delayed) > 0 && !now.Before(s.delayed[0].retryAt) {
-		s.add(s.delayed[0])
-		s.delayed = slices.Delete(s.delayed, 0, 1)
+	if !now.Before(s.nextTurn) {
+		s.giveTurn(now)
 	}
 	s.waiting = slices.Delete(s.waiting, 0, s.expiring(now))
 	if s.mode == paused && !now.Before(s.modeEnds) {
@@ -94,10 +96,14 @@ func (s *schedule[T]) enter(m mode, until time.Time) {
 	s.modeEnds = until
 }
 
-// hasCapacity reports whether a writer is free and few suspects keep failing. If many do, the cause is probably the
-// server, such as a full disk, and further attempts would only make suspects of the whole backlog.
-func (s *schedule[T]) hasCapacity() bool {
-	return len(s.running) < s.writers && len(s.delayed) <= s.writers
+// giveTurn lets one failing entry wait for a writer. It begins with the newest, because the oldest may have no time left.
+func (s *schedule[T]) giveTurn(now time.Time) {
+	s.delayed = slices.DeleteFunc(s.delayed, func(e *entry[T]) bool { return !now.Before(e.deadline) })
+	if n := len(s.delayed); n > 0 {
+		s.add(s.delayed[n-1])
+		s.delayed = slices.Delete(s.delayed, n-1, n)
+		s.nextTurn = now.Add(stallTimeout)
+	}
 }
 
 // nextStart returns the time before which the mode lets no group start.
@@ -107,7 +113,7 @@ func (s *schedule[T]) nextStart() time.Time {
 	}
 	if s.mode == serial && len(s.running) > 0 {
 		previous := s.running[len(s.running)-1]
-		if !previous.leader().suspect { // the suspects of a large group would take too long one after another
+		if previous.leader().standing == trusted { // the suspects of a large group would take too long one after another
 			return previous.began.Add(stallTimeout)
 		}
 	}
@@ -116,26 +122,28 @@ func (s *schedule[T]) nextStart() time.Time {
 
 // delay returns the time after which start must be called again, even if nothing else happens. Zero means never.
 func (s *schedule[T]) delay(now time.Time) time.Duration {
-	switch {
-	case len(s.delayed) > 0:
-		return s.delayed[0].retryAt.Sub(now)
-	case len(s.waiting) > 0 && now.Before(s.nextStart()):
-		return s.nextStart().Sub(now)
+	var delay time.Duration
+	if len(s.waiting) > 0 && now.Before(s.nextStart()) {
+		delay = s.nextStart().Sub(now)
 	}
-	return 0
+	if len(s.delayed) > 0 && (delay == 0 || s.nextTurn.Before(s.nextStart())) {
+		delay = s.nextTurn.Sub(now)
+	}
+	return delay
 }
 
 // take removes the oldest entries that can share a group. It passes over those that are about to time out, if others
 // fill the group. Otherwise, under overload, every attempt would start too late and be canceled.
 func (s *schedule[T]) take(now time.Time) []*entry[T] {
+	needed := min(max(2*s.lastTook, s.target), 4*s.target) // bounded, because one attempt is a poor forecast
 	surplus := max(len(s.waiting)-s.groupSize, 0)
-	from := min(s.expiring(now.Add(s.margin)), surplus)
+	from := min(s.expiring(now.Add(needed)), surplus)
 	first := s.waiting[from]
 	taken := []*entry[T]{first}
 	size := first.size
 	for _, e := range s.waiting[from+1:] {
 		size += e.size
-		if len(taken) == s.groupSize || size > maxGroupBytes || first.suspect || e.suspect {
+		if len(taken) == s.groupSize || size > maxGroupBytes || first.standing != trusted || e.standing != trusted {
 			break
 		}
 		taken = append(taken, e)
@@ -152,33 +160,31 @@ func (s *schedule[T]) release(g *group[T]) {
 // finish records the outcome of g, and returns the entries whose result is err. The others are retried.
 func (s *schedule[T]) finish(g *group[T], outcome Outcome, err error, now time.Time) (done []*entry[T]) {
 	s.release(g)
+	s.lastTook = now.Sub(g.began)
 	switch {
 	case outcome == Final, outcome == Rejected && len(g.entries) == 1:
-		s.adapt(g, now)
+		if g.leader().standing == failing {
+			s.trustAll() // the cause was probably the server, such as a full disk
+		}
+		s.adapt(len(g.entries), now)
 		return g.entries
 	case outcome == Outage:
 		s.pause(g, err, now)
 	default:
 		s.isolate(g, err, now)
 	}
-	s.margin = min(max(2*now.Sub(g.began), s.target), 4*s.target) //F
-	s.groupSize = 1
+	s.groupSize = 1 // the next connection may hang, and its whole group would time out
 	return nil
 }
 
-// adapt sets the size and the mode of the next groups, after the server has completed g.
-func (s *schedule[T]) adapt(g *group[T], now time.Time) {
-	took := now.Sub(g.began)
-	stalled := took > stallTimeout && s.groupSize > 1 // a server that is always this slow needs every writer
-	perEntry := max(took/time.Duration(len(g.entries)), 1)
-	s.groupSize = int(min(s.target/perEntry+1, maxGroupSize))
-	s.margin = min(max(2*took, s.target), 4*s.target)
-	switch {
-	case len(s.waiting) == 0:
-		s.mode = parallel
-	case stalled && len(s.waiting) > maxGroupSize:
+// adapt sets the mode and the size of the next groups, after the server has completed one of the given size.
+func (s *schedule[T]) adapt(size int, now time.Time) {
+	stalled := s.lastTook > 2*s.target && s.groupSize > 1 // a server that is always this slow needs every writer
+	if stalled && len(s.waiting) > 0 {
 		s.enter(serial, now.Add(serialPeriod))
 	}
+	perEntry := max(s.lastTook/time.Duration(size), 1)
+	s.groupSize = int(min(s.target/perEntry+1, maxGroupSize))
 }
 
 // pause retries g after an outage, which also explains the earlier failures of all suspects.
@@ -186,11 +192,23 @@ func (s *schedule[T]) pause(g *group[T], cause error, now time.Time) {
 	for _, e := range g.entries {
 		s.add(e)
 	}
+	s.trustAll()
 	for _, e := range s.waiting {
 		e.cause = cause
-		e.suspect = false
 	}
 	s.enter(paused, now.Add(retryDelay))
+}
+
+// trustAll lets all entries share groups again.
+func (s *schedule[T]) trustAll() {
+	for _, e := range s.delayed {
+		s.add(e)
+	}
+	s.delayed = nil
+	s.nextTurn = time.Time{}
+	for _, e := range s.waiting {
+		e.standing = trusted
+	}
 }
 
 // isolate retries each entry of g alone, so that one cannot fail the others again.
@@ -199,12 +217,16 @@ func (s *schedule[T]) isolate(g *group[T], cause error, now time.Time) {
 		if e.cause == nil || now.Before(e.deadline) { // otherwise the new cause may be only the timeout
 			e.cause = cause
 		}
-		if e.suspect {
-			e.retryAt = now.Add(retryDelay)
-			s.delayed = append(s.delayed, e)
-		} else {
-			e.suspect = true
+		switch e.standing {
+		case trusted:
+			e.standing = suspect
 			s.add(e)
+		case suspect:
+			e.standing = failing
+			s.delayed = append(s.delayed, e)
+		case failing:
+			s.delayed = slices.Insert(s.delayed, 0, e)
+			s.nextTurn = now.Add(retryDelay)
 		}
 	}
 }

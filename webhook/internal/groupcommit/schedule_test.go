@@ -16,8 +16,8 @@ func healthy(_ time.Duration, items []int) (time.Duration, Outcome) {
 	return roundTrip + time.Duration(len(items))*200*time.Microsecond, Final
 }
 
-// failing fails every write before the given time.
-func failing(outcome Outcome, until time.Duration, then behavior) behavior {
+// failUntil fails every write before the given time.
+func failUntil(outcome Outcome, until time.Duration, then behavior) behavior {
 	return func(at time.Duration, items []int) (time.Duration, Outcome) {
 		if at < until {
 			return time.Millisecond, outcome
@@ -59,7 +59,7 @@ func TestGroupsAreLimitedInItemsAndBytes(t *testing.T) {
 func TestOutageIsProbedAndThenDrainedInOrder(t *testing.T) {
 	t.Parallel()
 	const length = 5 * time.Second
-	s := simulate(t, writers, 1000, busy, failing(Outage, length, healthy))
+	s := simulate(t, writers, 1000, busy, failUntil(Outage, length, healthy))
 	assert.Empty(t, s.errs)
 	assert.Equal(t, int(length/retryDelay), s.failures)
 	assert.True(t, slices.IsSorted(slices.Concat(s.committed...)))
@@ -81,13 +81,13 @@ func TestStallIsDrainedInOrder(t *testing.T) {
 
 func TestOrderGivesWayIfOneWriterCannotCatchUp(t *testing.T) {
 	t.Parallel()
-	s := simulate(t, writers, 1000, 20*time.Millisecond, failing(Outage, 4*time.Second, slow(50*time.Millisecond)))
+	s := simulate(t, writers, 1000, 20*time.Millisecond, failUntil(Outage, 4*time.Second, slow(50*time.Millisecond)))
 	assert.Empty(t, s.errs)
 }
 
 func TestHangingProbeFailsOnlyItself(t *testing.T) {
 	t.Parallel()
-	s := simulate(t, writers, 100, busy, failing(Outage, 6*time.Second, func(at time.Duration, items []int) (time.Duration, Outcome) {
+	s := simulate(t, writers, 100, busy, failUntil(Outage, 6*time.Second, func(at time.Duration, items []int) (time.Duration, Outcome) {
 		if items[0] == 0 {
 			return time.Hour, Final
 		}
@@ -123,12 +123,27 @@ func TestFailingItemHardlyDelaysOthers(t *testing.T) {
 	}
 }
 
-// Each failure looks as if its item had caused it, as on a full disk.
-func TestUnrecognizedOutageDoesNotFloodTheServer(t *testing.T) {
+func TestManyFailingItemsLeaveTheWritersToOthers(t *testing.T) {
 	t.Parallel()
-	const length = 5 * time.Second
-	s := simulate(t, writers, 1000, busy, failing(Transient, length, healthy))
-	assert.Empty(t, s.errs)
-	assert.LessOrEqual(t, s.failures, 3*writers*int(length/retryDelay))
-	assert.Less(t, len(s.committed), 100)
+	s := simulate(t, 3, 400, 4*busy, func(at time.Duration, items []int) (time.Duration, Outcome) {
+		if slices.ContainsFunc(items, func(item int) bool { return item%10 == 0 }) {
+			return roundTrip, Transient
+		}
+		return healthy(at, items)
+	})
+	assert.Len(t, s.errs, 40)
+	assert.Less(t, s.slowest, retryDelay)
+}
+
+// Each failure looks as if its item had caused it, as on a full disk.
+func TestUnrecognizedOutageLosesOnlyItemsThatTimeOut(t *testing.T) {
+	t.Parallel()
+	const interval = 4 * busy
+	for _, length := range []time.Duration{5 * time.Second, 12 * time.Second} {
+		n := int(length / interval)
+		s := simulate(t, writers, n, interval, failUntil(Transient, length, healthy))
+		assert.LessOrEqual(t, len(s.errs), int(max(length+time.Second-timeout, 0)/interval))
+		assert.LessOrEqual(t, s.failures, 2*n+int(length/retryDelay))
+		assert.Less(t, len(s.committed), 20)
+	}
 }
