@@ -40,7 +40,7 @@ func TestContests(t *testing.T) {
 // Each Go benchmark must run, and report the cases that its contest compares.
 func TestParts(t *testing.T) {
 	testmain.SkipUnlessFull(t)
-	for _, variable := range []string{"DATABASE_URL", "AMQP_URL", "KAFKA_BROKERS"} {
+	for _, variable := range []string{"DATABASE_URL", "KAFKA_BROKERS"} {
 		servers.RequireShared(t, variable)
 	}
 	for _, h := range selectHeats(options{parts: true, rounds: turns.MinRounds}) {
@@ -89,9 +89,9 @@ func testHeat(t *testing.T, h heat) {
 func TestContestsNameExistingCases(t *testing.T) {
 	t.Parallel()
 	for _, c := range consumerContests() {
-		for _, q := range c.comparisons {
-			if !slices.Contains(caseNames(), q.name) || !slices.Contains(caseNames(), q.baseline) {
-				t.Errorf("%s compares %s with %s, and one of them does not exist", c.name, q.name, q.baseline)
+		for _, name := range c.caseNames() {
+			if !slices.Contains(caseNames(), name) {
+				t.Errorf("%s has the case %s, which does not exist", c.name, name)
 			}
 		}
 	}

@@ -26,8 +26,11 @@ func partContests() []contest {
 	return []contest{
 		{
 			name: "outbox-write", brokers: []string{noBroker},
-			benchmark:   goBenchmark{"forwarding", "BenchmarkCompareWrite"},
-			comparisons: []comparison{{"exec-event", "exec", 0}, {"queue-event", "queue", 0}},
+			benchmark: goBenchmark{"forwarding", "BenchmarkCompareWrite"},
+			comparisons: []comparison{
+				{"exec-event", "exec-hand-event", 0}, {"exec-event", "exec", 0},
+				{"queue-event", "queue-hand-event", 0}, {"queue-event", "queue", 0},
+			},
 		},
 		{
 			name: "outbox-dispatch", brokers: []string{"kafka"},
@@ -36,21 +39,19 @@ func partContests() []contest {
 		},
 		{
 			name: "keys", brokers: []string{noBroker},
-			benchmark: goBenchmark{"../idempotency", "BenchmarkCompareRequests"},
+			benchmark: goBenchmark{"receiving", "BenchmarkCompareKeys"},
 			comparisons: []comparison{
-				{"insert-key", "insert", 0}, {"insert-replay", "insert", 0},
-				{"transfer-key", "transfer", 0}, {"transfer-replay", "transfer", 0},
+				{"insert-key", "insert-hand-key", 0}, {"insert-key", "insert", 0}, {"insert-replay", "insert", 0},
+				{"transfer-key", "transfer-hand-key", 0}, {"transfer-key", "transfer", 0}, {"transfer-replay", "transfer", 0},
 			},
 		},
 		{
 			name: "webhook-store", brokers: []string{noBroker},
-			benchmark:   goBenchmark{"../webhook", "BenchmarkCompareWebhookStore"},
-			comparisons: []comparison{{"endpoint", "bare-endpoint", 0}},
-		},
-		{
-			name: "webhook-work", brokers: []string{"rabbitmq"},
-			benchmark:   goBenchmark{"../webhook", "BenchmarkCompareWebhookWork"},
-			comparisons: []comparison{{"webhook-1", "rabbitmq-1", 0}, {"webhook-100", "rabbitmq-100", 0}},
+			benchmark: goBenchmark{"receiving", "BenchmarkCompareWebhooks"},
+			comparisons: []comparison{
+				{"endpoint-8", "hand-endpoint-8", 0}, {"endpoint-8", "bare-endpoint-8", 0},
+				{"endpoint-64", "hand-endpoint-64", 0}, {"endpoint-64", "bare-endpoint-64", 1.2},
+			},
 		},
 	}
 }
@@ -61,7 +62,7 @@ func measurePart(ctx context.Context, h heat) (heatResult, error) {
 	if err != nil {
 		return heatResult{}, err
 	}
-	for _, name := range h.contest.comparedCases() {
+	for _, name := range h.contest.caseNames() {
 		if rates[name] == nil {
 			return heatResult{}, fmt.Errorf("%s has no case %s, only %v", h.contest.benchmark.name, name, slices.Sorted(maps.Keys(rates)))
 		}

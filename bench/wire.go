@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/ackafter/ackafter/bench/internal/latency"
 )
 
 // wire counts what a pool sends to PostgreSQL, and adds latency to it. It relies on pgx, which writes
@@ -30,6 +32,7 @@ func (t traffic) minus(o traffic) traffic {
 func (w *wire) traffic() traffic { return traffic{w.trips.Load(), w.statements.Load()} }
 
 func (w *wire) wrap(dial pgconn.DialFunc) pgconn.DialFunc {
+	dial = latency.Add(dial, w.latency)
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		if err != nil {
@@ -47,7 +50,6 @@ type wireConn struct {
 func (c wireConn) Write(p []byte) (int, error) {
 	c.wire.trips.Add(1)
 	c.wire.statements.Add(countStatements(p))
-	time.Sleep(c.wire.latency)
 	return c.Conn.Write(p)
 }
 
