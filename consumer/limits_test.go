@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 // gauge tracks current and peak concurrency.
@@ -95,13 +96,14 @@ func TestNoLimitOfTransactions(t *testing.T) {
 // With far more streams than transactions, all streams progress at the same rate.
 func TestFairness(t *testing.T) {
 	onBoth(t, func(t *testing.T, f *fixture) {
-		const streams, each = 200, 20
+		const each = 20
+		streams := testmain.Size(40, 200)
 		f.onStreams(streams)
 		f.cfg.MaxTransactions = 4
 		f.cfg.Handler = slow(10 * time.Millisecond)
 		f.broker.Publish(msgs(streams * each)...) // without a key: spread evenly
 		f.start()
-		advance(5 * time.Second) // half of the total time
+		advance(time.Duration(streams) * 25 * time.Millisecond) // half of the total time
 		h := f.runner.Health()
 		require.Len(t, h.Streams, streams)
 		for _, s := range h.Streams {

@@ -16,15 +16,17 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
-// Handlers fail and panic, and the connection to RabbitMQ is cut, among 2 000
+// Handlers fail and panic, and the connection to RabbitMQ is cut, among many
 // messages of 40 keys.
 //
 // Guarantee: I5.
 func TestOrderPerKeyWithWorkersUnderFailures(t *testing.T) {
 	t.Parallel()
-	const total, keys, workers = 2000, 40, 8
+	const keys, workers = 40, 8
+	total := testmain.Size(1000, 2000)
 	fx := newFixture(t)
 	all := ids("", total)
 	for start := 0; start < total; start += 500 {

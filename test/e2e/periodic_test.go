@@ -48,7 +48,7 @@ func periodicService(interval string) error {
 
 // Guarantee: E8.
 func TestPeriodicTicksSurviveKillsAnOutageAndARollback(t *testing.T) {
-	testmain.SkipIfQuick(t)
+	testmain.SkipUnlessFull(t) // TestOneEffectPerTick also kills replicas, and package periodic tests changed calendars
 	t.Parallel()
 	server := pgtest.StartServer(t, servers.PostgreSQLConfig{})
 	db := pgtest.DB{Pool: pgtest.Pool(t, server.URL())}
