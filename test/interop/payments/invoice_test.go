@@ -40,7 +40,9 @@ func storeInvoice(ctx context.Context, tx pgx.Tx, in invoice) error {
 		return err
 	}
 	body, _ := json.Marshal(p) // strings and integers always marshal
-	return outbox.Write(ctx, tx, outbox.Event{ID: "charge-" + p.Order, Destination: "orders", Topic: "orders", Key: p.Order, Body: body})
+	return outbox.Write(ctx, tx, outbox.Event{
+		ID: "charge-" + p.Order, Destination: "orders", Topic: "orders", Key: p.Order, Type: "charge", Body: body,
+	})
 }
 
 // The response to a charge is lost. Before the retry, late usage arrives, and the tenant changes its card.
