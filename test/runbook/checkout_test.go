@@ -65,7 +65,7 @@ func testPaymentsAsCommands(t *testing.T, cli string) {
 	}
 }
 
-func (c checkout) follow(s stage, backup string) {
+func (c *checkout) follow(s stage, backup string) {
 	c.t.Log(s.title)
 	switch s.title {
 	case "Stop the workers":
@@ -91,14 +91,14 @@ func (c checkout) follow(s stage, backup string) {
 	}
 }
 
-func (c checkout) sendPayments() { c.request("charge old-by-request", "charge new-by-request") }
+func (c *checkout) sendPayments() { c.request("charge old-by-request", "charge new-by-request") }
 
 // awaitMessages waits until the checkpoint covers every message of the topic.
-func (c checkout) awaitMessages() {
+func (c *checkout) awaitMessages() {
 	c.await(1, fmt.Sprint("ackafter.checkpoints where next_offset = ", c.produced))
 }
 
-func (c checkout) register() {
+func (c *checkout) register() {
 	c.app.Consume(ackafter.Consumer{Name: "intake", Source: c.source("intake"), Handler: consumer.HandlerFunc[pgx.Tx](intake)})
 	c.app.Consume(ackafter.Consumer{Name: "orders", Source: c.app.Local("orders"), Handler: c.decide(c.app.Steps())})
 	consumeTimers(c.app)
@@ -127,7 +127,7 @@ func intake(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 }
 
 // decide returns the handler that expires or charges an open order.
-func (c checkout) decide(store *steps.Store) consumer.HandlerFunc[pgx.Tx] {
+func (c *checkout) decide(store *steps.Store) consumer.HandlerFunc[pgx.Tx] {
 	return func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 		orderID := string(m.Key)
 		var status string

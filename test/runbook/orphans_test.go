@@ -60,7 +60,7 @@ func testOrphans(t *testing.T, cli string) {
 }
 
 // timeOutCharges starts the service, and returns once each order is charged and its command is set aside.
-func (c checkout) timeOutCharges(orders ...string) {
+func (c *checkout) timeOutCharges(orders ...string) {
 	c.provider.timesOut = true
 	withoutRetries := func(cfg *consumer.Config[pgx.Tx]) {
 		cfg.Classify = consumer.Permanent
