@@ -177,6 +177,9 @@ var warningsInFaults = []pair{
 	{"password", "false_refusal:password", func(ctx context.Context, s shop) error {
 		return s.do(ctx, s.misreading(s.send, status(401), steps.Refuse))
 	}},
+	{"optional", "false_refusal:optional", func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.misreading(s.sendWithoutKey, status(429), steps.Refuse), steps.WithoutKeys())
+	}},
 	{"reset", "false_not_sent:reset", func(ctx context.Context, s shop) error {
 		return s.do(ctx, func(ctx context.Context, key string) error {
 			if err := s.in("session").post(ctx, ""); err != nil {

@@ -82,7 +82,8 @@ func keyWithoutKeys(r sandbox.Record) (found []Finding) {
 			found = append(found, Finding{
 				Problem: fmt.Sprintf("%s is WithoutKeys, but sends an Idempotency-Key header. After a lost connection, net/http\n"+
 					"sends such a request again, and the provider acts twice.", c.Step),
-				Remedy:  "Remove the header, or use keyclient.Transport. If the provider honors keys, send the step's key and remove WithoutKeys.",
+				Remedy: "Remove the header, or use keyclient.Transport, in this test with Env.HTTP.Transport as its Base.\n" +
+					"If the provider honors keys, send the step's key and remove WithoutKeys.",
 				Rule:    ruleWithoutKeys,
 				Warning: unlessCertain(header == c.Step.Key, warning("client_retry", c.Step.Name)),
 			})
@@ -148,6 +149,7 @@ func (k *Checker) retries(r sandbox.Record) (found []Finding) {
 			for _, name := range k.differences(c, sameKey[0]) {
 				found = append(found, changedParameter(c, name, sameKey[0].Parameters[name]))
 			}
+		case later.Has(func(retry provider.Call) bool { return retry.Key() == c.Key() }): // its requests have no fixed order
 		case len(newKey) > 0:
 			found = append(found, changedKey(c, newKey[0]))
 		}
