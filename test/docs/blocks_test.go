@@ -4,7 +4,6 @@ import (
 	"go/scanner"
 	"go/token"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -21,7 +20,7 @@ const blockFiles = "test/docs/testdata/blocks"
 // goBlock matches a fenced block of Go, and captures its text.
 var goBlock = regexp.MustCompile("(?ms)^ *```go\n(.*?)^ *```")
 
-// A block of Go is either a whole program, which this test compiles, or an excerpt from a compiled
+// A block of Go is either a whole program, which this test checks, or an excerpt from a compiled
 // file of the repository. An excerpt may differ from its source in comments and white space.
 func TestGoBlocksCompile(t *testing.T) {
 	t.Parallel()
@@ -37,9 +36,7 @@ func TestGoBlocksCompile(t *testing.T) {
 					continue
 				}
 				if strings.HasPrefix(excerpt, tokens("package main")) {
-					file := filepath.Join(t.TempDir(), "main.go")
-					require.NoError(t, os.WriteFile(file, []byte(block), 0o600))
-					requireCompiles(t, file)
+					assertTypeChecks(t, root, sourceFile{"main.go", block})
 					continue
 				}
 				line := strings.Count(text[:match[0]], "\n") + 1
@@ -54,9 +51,12 @@ func TestBlockFilesCompile(t *testing.T) {
 	entries, err := os.ReadDir(filepath.Join(root, blockFiles))
 	require.NoError(t, err)
 	require.NotEmpty(t, entries)
+	var sources []sourceFile
 	for _, entry := range entries {
-		t.Run(entry.Name(), func(t *testing.T) { requireCompiles(t, "./"+blockFiles+"/"+entry.Name()) })
+		path := blockFiles + "/" + entry.Name()
+		sources = append(sources, sourceFile{path, page(t, path)})
 	}
+	assertTypeChecks(t, root, sources...)
 }
 
 // manualPages returns the paths of the README and of the pages in docs.
@@ -106,12 +106,4 @@ func tokens(source string) string {
 			all.WriteString(kind.String() + separator)
 		}
 	}
-}
-
-// requireCompiles compiles one file with the dependencies of the main module. It does not link, which
-// would take most of the time.
-func requireCompiles(t *testing.T, file string) {
-	t.Helper()
-	output, err := exec.CommandContext(t.Context(), "go", "list", "-C", root, "-export", file).CombinedOutput()
-	require.NoError(t, err, "%s", output)
 }

@@ -35,7 +35,7 @@ func TestBrokerGuideCommands(t *testing.T) {
 	servers.RequireProgram(t, "make")
 	servers.RequireProgram(t, "psql")
 	checkout := copyCheckout(t)
-	shell{t, checkout}.compile("make bin/services; go list -export ./cmd/ackafter ./examples/...")
+	shell{t, checkout}.compile("make bin/services; go list -export ./cmd/ackafter ./examples/publish ./examples/kafka-worker ./examples/rabbitmq-worker")
 	environment := []string{"AMQP_URL=" + amqpURL, "KAFKA_BROKERS=" + strings.Join(kafkatest.Brokers(t), ",")}
 
 	for _, try := range []struct {

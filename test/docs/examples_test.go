@@ -2,18 +2,14 @@ package docs
 
 import (
 	"bytes"
-	"encoding/json"
 	"go/ast"
 	"go/doc"
 	"go/format"
 	"go/parser"
 	"go/token"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"testing"
 
@@ -25,7 +21,7 @@ import (
 // unused variables of a group but keeps their imports, so declare those separately if an import is "not used".
 func TestExamplesCompileOutsideTheirPackages(t *testing.T) {
 	t.Parallel()
-	modules := map[string][]exampleProgram{}
+	modules := map[string][]sourceFile{}
 	for path, text := range files(t, "_test.go") {
 		if strings.Contains(text, "\nfunc Example") {
 			module := moduleOf(path)
@@ -34,7 +30,7 @@ func TestExamplesCompileOutsideTheirPackages(t *testing.T) {
 	}
 	require.NotEmpty(t, modules)
 	for module, programs := range modules {
-		assertProgramsCompile(t, module, programs)
+		assertTypeChecks(t, module, programs...)
 	}
 }
 
@@ -50,13 +46,8 @@ func TestCodeToCopyImportsNothingInternal(t *testing.T) {
 	}
 }
 
-type exampleProgram struct {
-	name   string // such as inbox/ExampleOnce
-	source []byte
-}
-
 // examplePrograms returns the examples of a test file as pkg.go.dev shows them.
-func examplePrograms(t *testing.T, path string) (programs []exampleProgram) {
+func examplePrograms(t *testing.T, path string) (programs []sourceFile) {
 	t.Helper()
 	positions := token.NewFileSet()
 	file, err := parser.ParseFile(positions, path, nil, parser.ParseComments)
@@ -73,7 +64,7 @@ func examplePrograms(t *testing.T, path string) (programs []exampleProgram) {
 		}
 		var source bytes.Buffer
 		require.NoError(t, format.Node(&source, positions, example.Play))
-		programs = append(programs, exampleProgram{name, source.Bytes()})
+		programs = append(programs, sourceFile{name, source.String()})
 	}
 	return programs
 }
@@ -102,34 +93,4 @@ func moduleOf(path string) string {
 		return dir
 	}
 	return moduleOf(dir)
-}
-
-// assertProgramsCompile compiles each program as a package of its own, with the module's dependencies. It
-// does not link. An overlay leaves the checkout unchanged, and gives the build cache the same paths in every run.
-func assertProgramsCompile(t *testing.T, module string, programs []exampleProgram) {
-	t.Helper()
-	overlay := filepath.Join(t.TempDir(), "overlay.json")
-	args := []string{"list", "-C", module, "-export", "-f", "{{/* only errors */}}", "-buildvcs=false", "-overlay", overlay}
-	if builtWithRaceDetector() {
-		args = append(args, "-race") // shares the compiled dependencies with the module's own tests
-	}
-	replace := map[string]string{}
-	for _, program := range programs {
-		file := filepath.Join(t.TempDir(), "main.go")
-		require.NoError(t, os.WriteFile(file, program.source, 0o600))
-		dir := "./pasted/" + program.name
-		replace[dir+"/main.go"] = file
-		args = append(args, dir)
-	}
-	encoded, err := json.Marshal(struct{ Replace map[string]string }{replace})
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(overlay, encoded, 0o600))
-
-	output, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
-	assert.NoError(t, err, "%s", output)
-}
-
-func builtWithRaceDetector() bool {
-	info, ok := debug.ReadBuildInfo()
-	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
