@@ -44,7 +44,7 @@ func Self(t testing.TB, environment ...string) *exec.Cmd {
 func Build(t testing.TB, directory, pkg string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "program")
-	output, err := exec.CommandContext(t.Context(), "go", "build", "-C", directory, "-ldflags=-w", "-o", program, pkg).CombinedOutput()
+	output, err := exec.CommandContext(t.Context(), "go", "build", "-C", directory, "-ldflags=-s", "-o", program, pkg).CombinedOutput()
 	require.NoError(t, err, "%s", output)
 	return program
 }
