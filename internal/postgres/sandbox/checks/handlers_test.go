@@ -32,9 +32,6 @@ var mistakesWithoutFaults = []pair{
 	{"login", `without a key.*list "POST /login" in Case.Ignore`, func(ctx context.Context, s shop) error {
 		return s.post(ctx, "", either(s, "user", "grant_type"), "shop")
 	}},
-	{"header", `"header" is WithoutKeys.*Remove the header`, func(ctx context.Context, s shop) error {
-		return s.do(ctx, either(s, s.send, s.sendWithoutKey), steps.WithoutKeys())
-	}},
 	{"cache", `"cache" calls inbox.AfterCommit`, func(ctx context.Context, s shop) error {
 		purge := func(ctx context.Context, _ string) error { return inbox.AfterCommit(ctx, func(context.Context) {}) }
 		return errors.Join(purge(ctx, ""), s.do(ctx, either(s, purge, succeed)))
@@ -119,6 +116,9 @@ var warningsWithoutFaults = []pair{
 	{"suffix", "operation_in_event_id:suffix", func(ctx context.Context, s shop) error {
 		return s.write(ctx, outbox.Event{ID: either(s, operation.ID(ctx), s.order) + "-receipt"})
 	}},
+	{"header", "client_retry:header", func(ctx context.Context, s shop) error {
+		return s.do(ctx, either(s, s.send, s.sendWithoutKey), steps.WithoutKeys())
+	}},
 }
 
 // mistakesInFaults fail provider_response_lost or provider_error.
@@ -136,15 +136,6 @@ var mistakesInFaults = []pair{
 	}},
 	{"unsent", `"unsent" got the status 500.*returned steps.NotSent`, func(ctx context.Context, s shop) error {
 		return s.do(ctx, s.misreading(s.sendWithoutKey, status(500), steps.NotSent), steps.WithoutKeys())
-	}},
-	{"eager", `"eager" got no response.*retries off`, func(ctx context.Context, s shop) error {
-		return s.do(ctx, func(ctx context.Context, key string) error {
-			for { // never gives up, which is right with a key
-				if err := s.send(ctx, either(s, "", key)); err == nil || ctx.Err() != nil {
-					return err
-				}
-			}
-		}, either(s, steps.WithoutKeys(), steps.Option{}))
 	}},
 	{"path", `"path" changes.*/path/1.*/path/2`, func(ctx context.Context, s shop) error {
 		return s.do(ctx, s.in(fmt.Sprint(either(s, consumer.MessageFrom(ctx).Attempt, 1))).send)
@@ -230,6 +221,15 @@ var warningsInFaults = []pair{
 		}
 		_, noteErr := s.pool.Exec(ctx, either(s, "insert into notes values ('failed')", "select from notes"))
 		return cmp.Or(noteErr, err)
+	}},
+	{"eager", "client_retry:eager", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error {
+			for { // gives up only at a rate limit, which is right with a key
+				if err := s.send(ctx, either(s, "", key)); err == nil || errors.Is(err, status(429)) || ctx.Err() != nil {
+					return err
+				}
+			}
+		}, either(s, steps.WithoutKeys(), steps.Option{}))
 	}},
 }
 

@@ -73,7 +73,8 @@ func (k *Checker) changingKey(first, second sandbox.Record) (found []Finding) {
 	return found
 }
 
-// keyWithoutKeys only warns of a key that is not the step's, because an SDK may generate one that its provider honors.
+// keyWithoutKeys only warns, because Env.HTTP may have replaced a keyclient.Transport, and an SDK may generate a key
+// that its provider honors.
 func keyWithoutKeys(r sandbox.Record) (found []Finding) {
 	for _, c := range r.Calls {
 		header := resendHeader(c)
@@ -85,7 +86,7 @@ func keyWithoutKeys(r sandbox.Record) (found []Finding) {
 				Remedy: "Remove the header, or use keyclient.Transport, in this test with Env.HTTP.Transport as its Base.\n" +
 					"If the provider honors keys, send the step's key and remove WithoutKeys.",
 				Rule:    ruleWithoutKeys,
-				Warning: unlessCertain(header == c.Step.Key, warning("client_retry", c.Step.Name)),
+				Warning: warning("client_retry", c.Step.Name),
 			})
 		}
 	}
