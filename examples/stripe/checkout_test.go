@@ -82,7 +82,7 @@ type world struct {
 func TestNoOrderIsWrong(t *testing.T) {
 	t.Parallel()
 	orders, kills := testmain.Size(40, 300), testmain.Size(2, 10)
-	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(kills)*3*time.Minute)
 	w := newWorld(ctx, t)
 	w.stripe.locked(func() { w.stripe.random = rand.New(rand.NewPCG(1, 2)) })
 	var clients sync.WaitGroup
