@@ -43,7 +43,7 @@ type situation struct {
 
 	code         status.Code // empty if the situation is healthy
 	level        status.Level
-	text, advice string
+	text, advice string // regular expressions
 }
 
 // scene is a situation in progress.
@@ -68,12 +68,15 @@ func situations() []situation {
 		{subscriber: "overloaded", handler: fleet.Slow, begin: func(s *scene) { s.Flow(50) },
 			code: status.BacklogGrowing, level: status.Warning, text: "the backlog is growing", advice: "Add workers"},
 		{subscriber: "crash-loop", handler: fleet.Hangs, begin: crashRepeatedly,
-			code: status.WorkerLost, level: status.Critical, text: "workers have crashed", advice: "out-of-memory"},
+			code: status.WorkerLost, level: status.Critical, text: "workers have crashed",
+			advice: "out-of-memory|CrashLimit"}, // after the third crash, the status suspects the message
 		{subscriber: "failing-slowly", handler: fleet.FailsSlowly, begin: func(s *scene) { s.Send(1000) },
 			code: status.FailureRatio, level: status.Critical, text: `\(100%\); the latest error: book payment`, advice: "pause, deploy a fix"},
-		{subscriber: "old-backlog", handler: fleet.Slow, begin: func(s *scene) {
-			s.SendDated(3000, hoursAgo(3))
+		{subscriber: "old-backlog", handler: fleet.Slow, fill: func(p *fleet.Producer) { p.SendDated(3000, hoursAgo(3)) }, begin: func(s *scene) {
+			// The status trusts old timestamps only in a backlog that the worker has not seen arrive.
+			s.worker.Stop() // it has seen the backlog shrink
 			s.Flow(5)
+			s.Start(s.spec)
 		}, code: status.BacklogGrowing, level: status.Critical, text: "has waited 3h", advice: "Add workers"},
 		{subscriber: "misspelled", begin: func(s *scene) {
 			s.worker.Stop()
@@ -151,7 +154,7 @@ func (s *stage) assertNamed(c situation, began time.Time) {
 	}
 	assert.Equal(t, c.level, findings[i].Level, c.subscriber)
 	assert.Regexp(t, c.text, findings[i].Text)
-	assert.Contains(t, findings[i].Advice, c.advice)
+	assert.Regexp(t, c.advice, findings[i].Advice)
 	for _, path := range []string{"/", "/overview"} {
 		assert.Regexp(t, fmt.Sprintf(`>%s</span>\s*.*<b>%s</b></a>: .*%s`, c.level, findings[i].Subject, c.text), s.page(path))
 	}
