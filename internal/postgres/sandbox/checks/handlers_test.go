@@ -123,16 +123,11 @@ var warningsWithoutFaults = []pair{
 
 // mistakesInFaults fail provider_response_lost or provider_error.
 var mistakesInFaults = []pair{
-	{"timeout", `"timeout" got no response \(context deadline exceeded\).*stored as refused`, func(ctx context.Context, s shop) error {
+	{"second", `"second" got no response \(unexpected EOF\).*stored as refused`, func(ctx context.Context, s shop) error {
 		if err := s.in("reserve").charge(ctx); err != nil {
 			return err
 		}
-		return s.do(ctx, s.misreading(s.send, context.DeadlineExceeded, steps.Refuse))
-	}},
-	{"refund", `compensation of the step "refund" got the status 504.*stored as refused`, func(ctx context.Context, s shop) error {
-		return s.saga(ctx, func() error {
-			return s.undo(ctx, s.store.FromContext(ctx), s.misreading(s.send, status(504), steps.Refuse))
-		})
+		return s.do(ctx, s.misreading(s.send, io.ErrUnexpectedEOF, steps.Refuse))
 	}},
 	{"unsent", `"unsent" got the status 500.*returned steps.NotSent`, func(ctx context.Context, s shop) error {
 		return s.do(ctx, s.misreading(s.sendWithoutKey, status(500), steps.NotSent), steps.WithoutKeys())
@@ -165,12 +160,6 @@ var warningsInFaults = []pair{
 			return s.send(ctx, either(s, key+"-again", key))
 		})
 	}},
-	{"password", "false_refusal:password", func(ctx context.Context, s shop) error {
-		return s.do(ctx, s.misreading(s.send, status(401), steps.Refuse))
-	}},
-	{"optional", "false_refusal:optional", func(ctx context.Context, s shop) error {
-		return s.do(ctx, s.misreading(s.sendWithoutKey, status(429), steps.Refuse), steps.WithoutKeys())
-	}},
 	{"reset", "false_not_sent:reset", func(ctx context.Context, s shop) error {
 		return s.do(ctx, func(ctx context.Context, key string) error {
 			if err := s.in("session").post(ctx, ""); err != nil {
@@ -181,14 +170,6 @@ var warningsInFaults = []pair{
 	}},
 	{"unchecked", "false_success:unchecked", func(ctx context.Context, s shop) error {
 		return s.do(ctx, s.misreading(s.send, status(500), func(error) error { return nil }))
-	}},
-	{"limited", "rate_limit:limited", func(ctx context.Context, s shop) error {
-		return s.do(ctx, s.misreading(s.sendWithoutKey, status(429), func(unmarked error) error { return unmarked }), steps.WithoutKeys())
-	}},
-	{"search", "false_lookup:search", func(ctx context.Context, s shop) error { return s.do(ctx, s.send, s.lookup(s.wrong)) }},
-	{"reference", "lookup_without_key:reference", func(ctx context.Context, s shop) error {
-		return s.do(ctx, func(ctx context.Context, key string) error { return s.post(ctx, "", "reference", either(s, "", key)) },
-			steps.WithoutKeys(), s.lookup(false))
 	}},
 	{"hasty", "early_undo:hasty", func(ctx context.Context, s shop) error {
 		err := s.charge(ctx)
@@ -230,6 +211,39 @@ var warningsInFaults = []pair{
 				}
 			}
 		}, either(s, steps.WithoutKeys(), steps.Option{}))
+	}},
+}
+
+// mistakesInLongOutages need a failure that only Strict injects.
+var mistakesInLongOutages = []pair{
+	{"timeout", `"timeout" got no response \(context deadline exceeded\).*stored as refused`, func(ctx context.Context, s shop) error {
+		if err := s.in("reserve").charge(ctx); err != nil {
+			return err
+		}
+		return s.do(ctx, s.misreading(s.send, context.DeadlineExceeded, steps.Refuse))
+	}},
+	{"refund", `compensation of the step "refund" got the status 504.*stored as refused`, func(ctx context.Context, s shop) error {
+		return s.saga(ctx, func() error {
+			return s.undo(ctx, s.store.FromContext(ctx), s.misreading(s.send, status(504), steps.Refuse))
+		})
+	}},
+}
+
+// warningsInLongOutages need one too.
+var warningsInLongOutages = []pair{
+	{"password", "false_refusal:password", func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.misreading(s.send, status(401), steps.Refuse))
+	}},
+	{"optional", "false_refusal:optional", func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.misreading(s.sendWithoutKey, status(429), steps.Refuse), steps.WithoutKeys())
+	}},
+	{"limited", "rate_limit:limited", func(ctx context.Context, s shop) error {
+		return s.do(ctx, s.misreading(s.sendWithoutKey, status(429), func(unmarked error) error { return unmarked }), steps.WithoutKeys())
+	}},
+	{"search", "false_lookup:search", func(ctx context.Context, s shop) error { return s.do(ctx, s.send, s.lookup(s.wrong)) }},
+	{"reference", "lookup_without_key:reference", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error { return s.post(ctx, "", "reference", either(s, "", key)) },
+			steps.WithoutKeys(), s.lookup(false))
 	}},
 }
 

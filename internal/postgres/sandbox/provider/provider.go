@@ -57,8 +57,8 @@ type stepKey struct{}
 
 // Run implements steptrace.Tracer.
 func (p *Provider) Run(ctx context.Context, f steptrace.Func, run func(context.Context) steptrace.Outcome) {
-	if f.Kind == steptrace.Lookup && p.Log().Calls.Has(func(c Call) bool { return c.Failed() && c.Step.Func == f }) {
-		return // the lookup has been tested, and the service has not received the call that it looks for
+	if f.Kind == steptrace.Lookup && p.Outage != nil && p.Outage.skipsLookup(f, p.Log().Calls) {
+		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
