@@ -48,12 +48,13 @@ func (b *breaker) notify(ctx context.Context, s shop) error {
 
 func TestMessagesLeaveASharedBreakerClosedWithoutStrict(t *testing.T) {
 	userTest(t, consumerFaults, func() {
-		var bank, sms breaker
-		c := consumerCase(t, right, []pair{{name: "top-up", handle: bank.topUp}, {name: "sms", handle: sms.notify}}, "a", "b")
+		var bank, notices breaker
+		pairs := []pair{{name: "top-up", handle: bank.topUp}, {name: "sms", handle: notices.notify}, {name: "mail", handle: notices.notify}}
+		c := consumerCase(t, right, pairs, "a")
 		c.Strict = false
 		consumertest.Run(t, c)
 		require.Zero(t, bank.failures.Load())
-		require.Zero(t, sms.failures.Load())
+		require.Zero(t, notices.failures.Load())
 	}).require(t, true, "double_click:top-up")
 }
 

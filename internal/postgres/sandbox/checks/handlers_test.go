@@ -203,15 +203,6 @@ var warningsInFaults = []pair{
 		_, noteErr := s.pool.Exec(ctx, either(s, "insert into notes values ('failed')", "select from notes"))
 		return cmp.Or(noteErr, err)
 	}},
-	{"eager", "client_retry:eager", func(ctx context.Context, s shop) error {
-		return s.do(ctx, func(ctx context.Context, key string) error {
-			for { // gives up only at a rate limit, which is right with a key
-				if err := s.send(ctx, either(s, "", key)); err == nil || errors.Is(err, status(429)) || ctx.Err() != nil {
-					return err
-				}
-			}
-		}, either(s, steps.WithoutKeys(), steps.Option{}))
-	}},
 }
 
 // mistakesInLongOutages need a failure that only Strict injects.
@@ -229,8 +220,17 @@ var mistakesInLongOutages = []pair{
 	}},
 }
 
-// warningsInLongOutages need one too.
+// warningsInLongOutages need one too, or would not be the first step without keys in warningsInFaults.
 var warningsInLongOutages = []pair{
+	{"eager", "client_retry:eager", func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, key string) error {
+			for { // gives up only at a rate limit, which is right with a key
+				if err := s.send(ctx, either(s, "", key)); err == nil || errors.Is(err, status(429)) || ctx.Err() != nil {
+					return err
+				}
+			}
+		}, either(s, steps.WithoutKeys(), steps.Option{}))
+	}},
 	{"password", "false_refusal:password", func(ctx context.Context, s shop) error {
 		return s.do(ctx, s.misreading(s.send, status(401), steps.Refuse))
 	}},
