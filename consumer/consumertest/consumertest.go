@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox"
 )
 
 // Run handles c.Messages without faults and then once per fault, and fails the test unless every run

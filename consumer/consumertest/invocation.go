@@ -1,6 +1,6 @@
 package consumertest
 
-import "github.com/ackafter/ackafter/internal/postgres/sandbox"
+import "github.com/ackafter/ackafter/internal/sandbox"
 
 // invocation is one call of the handler.
 type invocation struct {

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/checks"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/provider"
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox/checks"
+	"github.com/ackafter/ackafter/internal/sandbox/provider"
 )
 
 // changeFaults returns the faults that change a message's content.

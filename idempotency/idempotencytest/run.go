@@ -9,9 +9,9 @@ import (
 	"net/http/httptest"
 	"runtime/debug"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/checks"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox/checks"
+	"github.com/ackafter/ackafter/internal/sandbox/tables"
 )
 
 // run is one scenario, with its own copy of the user's tables.

@@ -7,7 +7,7 @@ import (
 	"net/http/httptest"
 	"slices"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/checks"
+	"github.com/ackafter/ackafter/internal/sandbox/checks"
 )
 
 func equalReplay(r *run) {

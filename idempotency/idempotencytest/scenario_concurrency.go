@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/checks"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox/checks"
+	"github.com/ackafter/ackafter/internal/sandbox/tables"
 )
 
 // lateGoroutine ignores the response, because waiting for the goroutines may exceed the handler's timeout.

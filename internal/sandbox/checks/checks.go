@@ -16,8 +16,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox/tables"
 )
 
 // Checker checks the runs of one test. It is safe for concurrent use once its exported fields are set.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/ackafter/ackafter/internal/operation/origin"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox/tables"
 	"github.com/ackafter/ackafter/outbox"
 )
 

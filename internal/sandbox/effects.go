@@ -10,7 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/operation/origin"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/sandbox/tables"
 	"github.com/ackafter/ackafter/outbox"
 )
 

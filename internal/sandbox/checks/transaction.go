@@ -9,10 +9,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/goroutines"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
 	"github.com/ackafter/ackafter/internal/postgres/sqlscan"
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox/goroutines"
+	"github.com/ackafter/ackafter/internal/sandbox/tables"
 )
 
 // StrayWrites reports writes outside the handler's transaction.

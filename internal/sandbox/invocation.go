@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/goroutines"
+	"github.com/ackafter/ackafter/internal/sandbox/goroutines"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/provider"
+	"github.com/ackafter/ackafter/internal/sandbox/provider"
 	"github.com/ackafter/ackafter/internal/steptrace"
 )
 

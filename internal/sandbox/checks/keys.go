@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/provider"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox/provider"
+	"github.com/ackafter/ackafter/internal/sandbox/tables"
 )
 
 // parameterPrefix precedes the name of a request's parameter in Case.Ignore.

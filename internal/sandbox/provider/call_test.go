@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/provider"
+	"github.com/ackafter/ackafter/internal/sandbox/provider"
 )
 
 func received(t *testing.T, contentType, body string) provider.Call {

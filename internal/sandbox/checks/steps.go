@@ -3,8 +3,8 @@ package checks
 import (
 	"fmt"
 
-	"github.com/ackafter/ackafter/internal/postgres/sandbox"
-	"github.com/ackafter/ackafter/internal/postgres/sandbox/provider"
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/sandbox/provider"
 	"github.com/ackafter/ackafter/internal/steptrace"
 )
 
