@@ -1,5 +1,4 @@
 # Runs make test-all or make test-full in parts that fit the time limit.
-# This workflow has passed actionlint, but it has not run on GitHub yet.
 name: Parts
 
 on:

@@ -1,5 +1,4 @@
 # The weekly checks that a release does not wait for. A maintainer reads their latest results.
-# This workflow has passed actionlint, but it has not run on GitHub yet.
 name: Scheduled
 
 on:
