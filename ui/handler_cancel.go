@@ -20,5 +20,8 @@ func (h *Handler) cancel(w http.ResponseWriter, r *http.Request) error {
 	if err := operator.CancelEvent(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"), h.actor(r), note); err != nil {
 		return err
 	}
+	if search := r.URL.Query().Get("q"); search != "" {
+		return redirect(w, link("trace", nil, "q", search, "canceled", "1"))
+	}
 	return redirect(w, "outbox?canceled")
 }

@@ -1,6 +1,9 @@
 package ui_test
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -23,7 +26,36 @@ insert into %s.outbox (shard, id, aggregatetype, aggregateid, type) values (0, '
 	require.Equal(t, 1, strings.Count(found, "Cancel…"), "an event that is due cannot be canceled")
 	form := s.get(200, find(found, `href="([^"]*)">Cancel…`))
 	require.Equal(t, "trace?q=order-300", find(form, `href="([^"]*)">Back`))
-	s.post(303, find(form, `method="post" action="(.*?)"`), "", "note=paid")
+	result := s.get(200, s.cancel(form))
+	require.Contains(t, result, "The event is canceled")
+	require.Contains(t, result, `Timeline of <span class="code">order-300<`)
 	require.NotContains(t, s.get(200, "find?id=order-300"), "expire/300")
 	require.Equal(t, 299, s.Int(t, "select count(*) from %s.outbox_scheduled"))
+}
+
+func TestCancelingATimerReturnsToWhereItWasFound(t *testing.T) {
+	s := openSite(t)
+	const address = "//example.test/?a=b#c"
+	s.MustExec(t, `insert into %s.outbox_scheduled (not_before, shard, id, aggregatetype, aggregateid, type)
+values ('2100-01-01Z', 0, 'listed', 't', '', ''), ('2100-01-01Z', 0, 'searched', 't', '`+address+`', '')`)
+
+	require.Equal(t, "outbox?canceled", s.cancel(s.get(200, "cancel?id=listed")))
+
+	found := s.get(200, "find?id="+url.QueryEscape(address))
+	next := s.cancel(s.get(200, find(found, `href="([^"]*)">Cancel…`)))
+	require.Equal(t, "trace?canceled=1&q="+url.QueryEscape(address), next, "the search is never the target itself")
+	emptySearch := s.get(200, next)
+	require.Contains(t, emptySearch, "The event is canceled")
+	require.NotContains(t, emptySearch, "Nothing was found")
+}
+
+// cancel submits the form of a confirmation page, and returns the address of the next page.
+func (s *site) cancel(confirmation string) string {
+	s.t.Helper()
+	r := httptest.NewRequest(http.MethodPost, "/"+find(confirmation, `method="post" action="(.*?)"`), strings.NewReader("note=paid"))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	w := httptest.NewRecorder()
+	s.handler.ServeHTTP(w, r)
+	require.Equal(s.t, http.StatusSeeOther, w.Code, w.Body)
+	return w.Header().Get("Location")
 }
