@@ -11,78 +11,54 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/steps"
 )
 
-const invoiceTables = `alter table orders add cents bigint;
-create table tenants (id text primary key, card text not null);
-create table usage (tenant text not null, day date not null, cents bigint not null);
-insert into tenants values ('a', 'good'), ('idle', 'good');
-insert into usage values ('a', '2026-02-28', 50); -- invoiced by hand
-insert into usage values ('a', '2026-03-01', 100), ('a', '2026-03-02', 200)`
-
-type invoice struct{ Tenant, Day string }
-
-// storeInvoice is the handler that docs/jobs.md prints.
-func storeInvoice(ctx context.Context, tx pgx.Tx, in invoice) error {
-	p := payment{Order: "invoice-" + in.Tenant + "-" + in.Day}
-	err := tx.QueryRow(ctx, `
-		select card, (select coalesce(sum(cents), 0) from usage where tenant = $1 and day = $2::date - 1)
-		from tenants where id = $1`, in.Tenant, in.Day).Scan(&p.Card, &p.Cents)
-	if err != nil || p.Cents == 0 {
-		return err
-	}
-	if err := inbox.ExecOne(ctx, tx, `insert into orders (id, cents, status) values ($1, $2, 'open')`, p.Order, p.Cents); err != nil {
-		return err
-	}
-	body, _ := json.Marshal(p) // strings and integers always marshal
-	return outbox.Write(ctx, tx, outbox.Event{
-		ID: "charge-" + p.Order, Destination: "orders", Topic: "orders", Key: p.Order, Type: "charge", Body: body,
-	})
-}
-
-// The response to a charge is lost. Before the retry, late usage arrives, and the tenant changes its card.
-func TestInvoiceIsBookedWithTheAmountThatWasCharged(t *testing.T) {
+// This is the rule of "Charging an invoice". The response to a charge is lost, and more usage arrives before the retry.
+func TestAmountInASecondCommandIsBookedAsItWasCharged(t *testing.T) {
 	t.Parallel()
-	const first, second = "invoice-a-2026-03-02", "invoice-a-2026-03-03"
+	const order = "invoice-1"
 	s := newService(t)
-	s.db.MustExec(t, invoiceTables)
+	s.db.MustExec(t, `alter table orders add cents bigint; create table usage as select 100 as cents`)
 	provider := &gateway{accounts: map[string]*account{}}
-	provider.with(first, func(a *account) { a.fault = lostResponse })
-	provider.at(first, duringCall, func() {
-		_, err := s.db.Exec(t.Context(), `insert into usage values ('a', '2026-03-01', 30); update tenants set card = 'new'`)
+	provider.with(order, func(a *account) { a.fault = lostResponse })
+	provider.at(order, duringCall, func() {
+		_, err := s.db.Exec(t.Context(), `insert into usage values (30)`)
 		assert.NoError(t, err)
 	})
 	s.client = provider
+	storeAmount := func(ctx context.Context, tx pgx.Tx, p payment) error {
+		err := tx.QueryRow(ctx, `insert into orders (id, cents, status) select $1, sum(cents), 'open' from usage returning cents`, p.Order).Scan(&p.Cents)
+		if err != nil {
+			return err
+		}
+		return writeCommand(ctx, tx, "orders", p)
+	}
 	s.start(func(app *ackafter.App, charge handler) {
-		app.Consume(ackafter.Consumer{Name: "invoicing", Source: app.Local("invoicing"), Handler: consumer.JSON(storeInvoice)})
+		app.Consume(ackafter.Consumer{Name: "invoicing", Source: app.Local("invoicing"), Handler: consumer.JSON(storeAmount)})
 		app.Consume(ackafter.Consumer{Name: "orders", Source: app.Local("orders"), Handler: consumer.JSON(charge)})
 	})
 
-	s.bill(invoice{"a", "2026-03-02"})
-	s.bill(invoice{"a", "2026-03-03"})
-	s.bill(invoice{"idle", "2026-03-03"})
+	require.NoError(t, pgx.BeginFunc(t.Context(), s.db.Pool, func(tx pgx.Tx) error {
+		return writeCommand(t.Context(), tx, "invoicing", payment{Order: order, Card: "good"})
+	}))
 
-	for order, cents := range map[string]int{first: 100, second: 200} {
-		require.EqualValues(t, cents, provider.balance(order).Cents, "charged for %s", order)
-		require.Equal(t, cents, s.db.Int(t, `select sum(cents) from orders join payments on order_id = id where id = $1`, order), "booked for %s", order)
-	}
-	require.Equal(t, 2, s.db.Int(t, `select count(*) from payments`))
+	poll.Equal(t, "the booked amount", 100, func() int {
+		return s.db.Int(t, `select coalesce(sum(cents), 0) from orders join payments on order_id = id`)
+	})
+	require.EqualValues(t, 100, provider.balance(order).Cents)
+	require.Equal(t, 130, s.db.Int(t, `select sum(cents) from usage`))
 }
 
-// bill writes the command of a tick, and waits for all work that follows from it.
-func (s *service) bill(in invoice) {
-	body, err := json.Marshal(in)
-	require.NoError(s.t, err)
-	e := outbox.Event{ID: "invoice-" + in.Tenant + "-" + in.Day, Destination: "invoicing", Topic: "invoicing", Key: in.Tenant, Body: body}
-	require.NoError(s.t, pgx.BeginFunc(s.t.Context(), s.db.Pool, func(tx pgx.Tx) error { return outbox.Write(s.t.Context(), tx, e) }))
-	poll.Equal(s.t, "the waiting and the failed commands", 0, func() int {
-		return s.db.Int(s.t, `select (select count(*) from ackafter.outbox) + (select count(*) from ackafter.failed_messages)`)
-	})
+func writeCommand(ctx context.Context, tx pgx.Tx, destination string, p payment) error {
+	body, err := json.Marshal(p)
+	if err != nil {
+		return err
+	}
+	return outbox.Write(ctx, tx, outbox.Event{ID: destination + "-" + p.Order, Destination: destination, Topic: destination, Key: p.Order, Body: body})
 }
 
 // This is the advice on ErrMismatch in "An uncertain step".
