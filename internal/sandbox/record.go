@@ -21,9 +21,10 @@ type Record struct {
 	Operations   []string // the values of operation.ID
 	StrayWrites  []Write  // outside the handlers' transactions
 	StrayEvents  bool     // likewise
-	Outside      []string // tables outside the test's schemas that those transactions have written, in the first run
 	UsedSteps    bool     // a step of any store has returned a result
 	StepWarnings []StepWarning
+	// OutsideTables are the tables outside the test's schemas that the handlers' transactions have written.
+	OutsideTables []string
 }
 
 // Record returns the record so far.
@@ -42,19 +43,21 @@ func (r *Run) Record() Record {
 }
 
 // outsideSQL lists the tables in the schemas $2 that the open transaction of the process $1 has locked for a write.
-const outsideSQL = `select nspname || '.' || relname from pg_locks join pg_class c on c.oid = relation join pg_namespace n on n.oid = relnamespace
-where pid = $1 and mode = 'RowExclusiveLock' and relkind in ('r', 'p') and not relispartition and nspname ~ ('^' || $2::text) order by 1`
+const outsideSQL = `select nspname || '.' || relname
+from pg_locks join pg_class c on c.oid = relation join pg_namespace n on n.oid = relnamespace
+where pid = $1 and mode = 'RowExclusiveLock' and relkind in ('r', 'p') and not relispartition and nspname ~ ('^' || $2::text)
+order by 1`
 
 // Handled records a handler that has just returned. ctx is its context.
 func (r *Run) Handled(ctx context.Context, inv *Invocation) {
 	statements := inv.SQL(func(s Statement) bool { return s.InTx })
 	var outside []string
-	if r.first && inv.Conn != nil { // an error only costs a warning
+	if r.findsOutsideTables && inv.Conn != nil {
 		rows, _ := r.DB.Admin.Query(r.Ctx, outsideSQL, inv.Conn.PgConn().PID(), userSchemas)
-		outside, _ = pgx.CollectRows(rows, pgx.RowTo[string])
+		outside, _ = pgx.CollectRows(rows, pgx.RowTo[string]) // an error only omits a warning
 	}
 	r.note(func(seen *Record) {
-		seen.Outside = append(seen.Outside, outside...)
+		seen.OutsideTables = append(seen.OutsideTables, outside...)
 		seen.Statements = append(seen.Statements, statements...)
 		seen.Operations = append(seen.Operations, operation.ID(ctx))
 		if claim := fence.FromContext(ctx); claim != nil {
@@ -69,9 +72,4 @@ func (r *Run) note(change func(seen *Record)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	change(&r.seen)
-}
-
-// NewOutage returns an outage for the requests of two runs without faults.
-func (db *DB) NewOutage(first, second Record, failures []provider.Failure) *provider.Outage {
-	return provider.NewOutage(first.Calls, second.Calls, db.Timeout, failures, db.Strict)
 }

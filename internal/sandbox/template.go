@@ -2,58 +2,85 @@ package sandbox
 
 import (
 	"context"
-	"net/url"
+	"fmt"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
 
-// userSchemas matches the schemas that are watched in a copy of Config.Template.
-const userSchemas = `(?!pg_|information_schema$|` + schemaPrefix + `).*`
+// userSchemas matches every schema except those of PostgreSQL and of the kits.
+const userSchemas = `(?!pg_|information_schema$|` + namePrefix + `).*`
 
-// createTemplate creates the database db.Schema, which every run copies. It holds the user's tables, and the schema
+// copyIdleTime is short, because each run has its own admin pool, which stays open until its subtest ends.
+const copyIdleTime = 100 * time.Millisecond
+
+const dropDatabaseSQL = "drop database if exists %s with (force)"
+
+// createTemplate creates the database db.Schema, which every run copies. It holds the user's tables, and also the schema
 // db.Schema, because a transaction cannot span two databases.
 func (db *DB) createTemplate(ctx context.Context, t *testing.T) {
 	t.Helper()
+	db.Schema = newName(databaseIDLength)
 	template := db.clone(ctx, t, db.Template, db.Schema)
-	defer template.Admin.Close() // a database with sessions cannot be copied
 	r := template.OpenRun(t, db.Schema)
-	defer r.Pool.Close()
-	r.createTables(ctx) // first, because some tools migrate only an empty database
+	if err := r.createTables(ctx); err != nil { // first, because some tools migrate only an empty database
+		t.Fatal(err)
+	}
 	template.install(ctx, t)
-	r.attach(ctx)
+	r.attachTriggers(ctx)
+
+	// A database with sessions cannot be copied, and Case.Migrate may have left its tool connected.
+	template.Admin.Close()
+	_, err := db.Admin.Exec(ctx, "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1 and usename = session_user", db.Schema)
+	r.Check(err)
 }
 
-// clone copies a database, and returns db for that copy. The copy is dropped when t ends, which is cheap if no
-// checkpoint has written it yet.
+// newDatabaseRun copies the database that createTemplate has created.
+func (db *DB) newDatabaseRun(ctx context.Context, t *testing.T) *Run {
+	t.Helper()
+	name := db.runName(db.runs.Add(1))
+	return db.clone(ctx, t, db.Schema, name).OpenRun(t, name)
+}
+
+// clone copies a database, and returns db for that copy. The copy is dropped when t ends.
 func (db *DB) clone(ctx context.Context, t *testing.T, from, name string) *DB {
 	t.Helper()
+	if _, err := db.Admin.Exec(ctx, "create database "+name+" template "+pgx.Identifier{from}.Sanitize()); err != nil {
+		t.Fatalf("copy Case.Template: %v\nThe role needs the attribute createdb, and must own that database unless it is marked as a template.\n"+
+			"Nothing may be connected to it, not even a pooler, so DATABASE_URL must name another one, such as postgres.", err)
+	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), db.setupTimeout())
 		defer cancel()
-		if _, err := db.Admin.Exec(ctx, "drop database if exists "+name+" with (force)"); err != nil {
+		if _, err := db.Admin.Exec(ctx, fmt.Sprintf(dropDatabaseSQL, name)); err != nil {
 			t.Logf("cannot drop the database %s; a later test drops it after one hour: %v", name, err)
 		}
 	})
-	if _, err := db.Admin.Exec(ctx, "create database "+name+" template "+pgx.Identifier{from}.Sanitize()); err != nil {
-		t.Fatalf("copy Case.Template: %v\nThe role needs the attribute createdb, and must own that database unless it is marked as a template.\n"+
-			"Nothing may be connected to it, so DATABASE_URL must name another one, such as postgres.", err)
-	}
 	copied := &DB{Config: db.Config, Schema: db.Schema, Ignored: db.Ignored}
 	copied.DatabaseURL = withDatabase(db.DatabaseURL, name)
 	copied.connect(t)
+	if copied.name != name { // a pooler can send every name to one database, which the test must not change
+		t.Fatalf("a connection to the copy of Case.Template has reached the database %q instead. "+
+			"DATABASE_URL or Case.DatabaseURL must name the server itself, and not a pooler.", copied.name)
+	}
 	return copied
 }
 
-var databaseParameter = regexp.MustCompile(`([?&](dbname|database)=)[^&]*`)
+var (
+	// urlParts captures what precedes the path of a URL, and its query. Package url would reject some valid
+	// addresses, such as a list of hosts.
+	urlParts          = regexp.MustCompile(`(?s)^(postgres(?:ql)?://(?:[^@/]*@)?[^/?]*)[^?]*(.*)`)
+	databaseParameter = regexp.MustCompile(`([?&](?:dbname|database)=)[^&]*`)
+)
 
-// withDatabase changes the address itself, because Case.Migrate may pass it on to a migration tool.
+// withDatabase returns address with another database. It changes the text and not a parsed configuration, because
+// Case.Migrate may pass that text to a migration tool.
 func withDatabase(address, name string) string {
-	u, err := url.Parse(databaseParameter.ReplaceAllString(address, "${1}"+name))
-	if err != nil || u.Scheme == "" {
+	parts := urlParts.FindStringSubmatch(address)
+	if parts == nil {
 		return address + " dbname=" + name
 	}
-	u.Path = "/" + name
-	return u.String()
+	return parts[1] + "/" + name + databaseParameter.ReplaceAllString(parts[2], "${1}"+name)
 }

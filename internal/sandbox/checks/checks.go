@@ -8,7 +8,7 @@
 //	reactions.go    what a step and its handler conclude from a provider's failure
 //
 // A [Finding] is a mistake only if no correct handler can cause it, because a test of a correct handler must pass in
-// every later release. All others are warnings. Users list the names of warnings in Case.Ignore, so those never change.
+// every later release. All others are warnings, which warnings.go lists.
 package checks
 
 import (

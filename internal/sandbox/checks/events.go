@@ -52,7 +52,7 @@ func (k *Checker) repeatedEventID(r sandbox.Record) (found []Finding) {
 			Problem: fmt.Sprintf(problem, e.ID) + quote(describe(first), describe(e)),
 			Remedy:  remedy,
 			Rule:    ruleEventID,
-			Warning: unlessCertain(!equal && oneReceiver && (oneHandler || namesOnlyKey), warning("repeated_event_id", e.Topic)),
+			Warning: unlessCertain(!equal && oneReceiver && (oneHandler || namesOnlyKey), warnRepeatedEventID.of(e.Topic)),
 		})
 	}
 	return found
@@ -72,7 +72,7 @@ func (k *Checker) changingEventID(r, other sandbox.Record) (found []Finding) {
 					quote("only in the first run: "+e.ID),
 				Remedy:  remedy,
 				Rule:    ruleEventID,
-				Warning: warning("changing_event_id", e.Topic),
+				Warning: warnChangingEventID.of(e.Topic),
 			})
 		}
 	}
@@ -88,7 +88,7 @@ func (k *Checker) InBatches(single, batched sandbox.Record) (found []Finding) {
 				Problem: fmt.Sprintf("an event for %q gets a random ID in a batch. If its work runs again, as after a restore, it can take effect twice.", e.Topic),
 				Remedy:  "In a BatchHandler, give each event an ID that names the change.",
 				Rule:    ruleEventID,
-				Warning: warning("changing_event_id", e.Topic),
+				Warning: warnChangingEventID.of(e.Topic),
 			})
 		}
 	}
@@ -131,7 +131,7 @@ func (k *Checker) MergedRequests(single, double sandbox.Record) (found []Finding
 					"A second try, as after a rejection, is therefore skipped as a duplicate.", e.Topic, e.ID),
 				Remedy:  "Set the ID to operation.ID(ctx), and let the event's handler detect a double click by the status of a row.",
 				Rule:    ruleRequestID,
-				Warning: warning("repeated_event_id", e.Topic),
+				Warning: warnRepeatedEventID.of(e.Topic),
 			})
 		}
 	}
@@ -148,7 +148,7 @@ func (k *Checker) operationAsEventID(r sandbox.Record) (found []Finding) {
 					"that value, so the event can be skipped as a duplicate of another.", e.Topic),
 				Remedy:  "In the handler of a message, leave the ID empty, or name the change.",
 				Rule:    ruleRequestID,
-				Warning: unlessCertain(!isDeliberateCopy && slices.Contains(r.Operations, e.ID), warning("operation_in_event_id", e.Topic)),
+				Warning: unlessCertain(!isDeliberateCopy && slices.Contains(r.Operations, e.ID), warnOperationInEventID.of(e.Topic)),
 			})
 		}
 	}
@@ -163,7 +163,7 @@ func (k *Checker) clockInEventID(r sandbox.Record) (found []Finding) {
 				Problem: fmt.Sprintf("the ID of an event for %q holds the day or time at which the handler ran:", e.Topic) + quote(e.ID),
 				Remedy:  "Work that runs late, or again, gets another ID. Use a time in the message or request, such as Tick.At.",
 				Rule:    ruleEventID,
-				Warning: warning("changing_event_id", e.Topic),
+				Warning: warnChangingEventID.of(e.Topic),
 			})
 		}
 	}

@@ -48,15 +48,12 @@ type Finding struct {
 	Warning string // the entry of Case.Ignore that accepts it; empty for a mistake
 }
 
-// warning returns a Finding.Warning. subject is a step, topic or the like.
-func warning(name, subject string) string { return strings.TrimSuffix(name+":"+subject, ":") }
-
-// unlessCertain returns the Finding.Warning of a check that can sometimes rule out a correct handler.
-func unlessCertain(certain bool, warning string) string {
+// unlessCertain returns w, a warning or its entry, unless the check has ruled out a correct handler.
+func unlessCertain[T ~string](certain bool, w T) T {
 	if certain {
 		return ""
 	}
-	return warning
+	return w
 }
 
 // String returns the report of f.

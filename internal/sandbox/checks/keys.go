@@ -12,8 +12,9 @@ import (
 	"github.com/ackafter/ackafter/internal/sandbox/tables"
 )
 
-// parameterPrefix precedes the name of a request's parameter in Case.Ignore.
-const parameterPrefix = "ackafter_calls."
+// contextRemedy is for a request that is made in a step, but lacks its context.
+const contextRemedy = "If your SDK takes no context, create its client in the step's function, with a transport that sets\n" +
+	"that context: next.RoundTrip(r.WithContext(ctx))."
 
 // subjectOf returns the subject of a warning about c.
 func subjectOf(c provider.Call) string { return cmp.Or(c.Step.Name, c.Label()) }
@@ -24,12 +25,12 @@ func keyRemedy(c provider.Call) string {
 		return "Send the key that the step passes to your function, as Idempotency-Key or the service's equivalent."
 	}
 	return "Make the call in steps.Do or steps.Undo, with the context that your function gets, and send its key as\n" +
-		"Idempotency-Key or the service's equivalent. To only notify a service, write an outbox event instead."
+		"Idempotency-Key or the service's equivalent. To only notify a service, write an outbox event instead.\n" + contextRemedy
 }
 
 // readRemedy is for a POST that cannot be told from one with an effect.
 func readRemedy(c provider.Call) string {
-	return fmt.Sprintf("\nOnly if the request changes nothing, like a login or a search, list %q in Case.Ignore.", c.Label())
+	return fmt.Sprintf("\nOnly if no request to this path changes anything, as with a login or a search, list %q in Case.Ignore.", c.Label())
 }
 
 // keyedCalls returns the requests that their provider deduplicates.
@@ -67,7 +68,7 @@ func (k *Checker) changingKey(first, second sandbox.Record) (found []Finding) {
 				quote(c.Target(), provider.KeyHeader+": "+key),
 			Remedy:  remedy,
 			Rule:    ruleCharge,
-			Warning: unlessCertain(!k.testsRequest() || !c.Mentions(c.Step.Key), warning("changing_key", subjectOf(c))),
+			Warning: unlessCertain(!k.testsRequest() || !c.Mentions(c.Step.Key), warnChangingKey.of(subjectOf(c))),
 		})
 	}
 	return found
@@ -86,7 +87,7 @@ func keyWithoutKeys(r sandbox.Record) (found []Finding) {
 				Remedy: "Remove the header, or use keyclient.Transport, in this test with Env.HTTP.Transport as its Base.\n" +
 					"If the provider honors keys, send the step's key and remove WithoutKeys.",
 				Rule:    ruleWithoutKeys,
-				Warning: warning("client_retry", c.Step.Name),
+				Warning: warnClientRetry.of(c.Step.Name),
 			})
 		}
 	}
@@ -112,7 +113,7 @@ func (k *Checker) sharedKey(r sandbox.Record) (found []Finding) {
 				Problem: fmt.Sprintf("two operations have the idempotency key %q:", c.Key()) + quote(describe(first), describe(c)),
 				Remedy:  "The provider rejects the second, or replays its response to the first. Make each a step, and send the key that it gets.",
 				Rule:    ruleCharge,
-				Warning: warning("shared_key", subjectOf(c)),
+				Warning: warnSharedKey.of(subjectOf(c)),
 			})
 		}
 	}
@@ -124,7 +125,7 @@ func (k *Checker) differences(a, b provider.Call) []string {
 	both := maps.Clone(a.Parameters)
 	maps.Copy(both, b.Parameters)
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(both)), func(name string) bool {
-		return a.Parameters[name] == b.Parameters[name] || k.ignores(parameterPrefix+name)
+		return a.Parameters[name] == b.Parameters[name] || k.ignores(warnChangingParameter.of(name))
 	})
 }
 
@@ -166,7 +167,7 @@ func changedKey(c, retry provider.Call) Finding {
 			quote(c.Target(), "first try: "+c.Key(), "retry:     "+retry.Key()),
 		Remedy:  keyRemedy(c),
 		Rule:    ruleTimeout,
-		Warning: unlessCertain(!harmless, warning("changing_key", subjectOf(c))),
+		Warning: unlessCertain(!harmless, warnChangingKey.of(subjectOf(c))),
 	}
 }
 
@@ -178,7 +179,7 @@ func changedParameter(c provider.Call, name, inRetry string) Finding {
 		Remedy: "A provider such as Stripe rejects that, so one lost response blocks the work. Take each parameter from the\n" +
 			"message or request, and not from the clock, a serial number or a random value.",
 		Rule:    ruleTimeout,
-		Warning: parameterPrefix + name,
+		Warning: warnChangingParameter.of(name),
 	}
 }
 

@@ -41,7 +41,7 @@ func Reaction(baseline, attempt provider.Log, end End) []Finding {
 }
 
 // finding describes the failure and its consequence. An empty name makes it a mistake.
-func (r reaction) finding(name string, rule Rule, consequence, remedy string) []Finding {
+func (r reaction) finding(name warning, rule Rule, consequence, remedy string) []Finding {
 	subject := r.Step.Name
 	if r.Step.Kind == steptrace.Compensation {
 		subject = "undo " + subject
@@ -50,7 +50,7 @@ func (r reaction) finding(name string, rule Rule, consequence, remedy string) []
 		Problem: fmt.Sprintf("%s got %s for this request, while handling %s:", r.Step, r.Failure, r.Attempt.Work) + quote(r.Target()) + "\n" + consequence,
 		Remedy:  remedy,
 		Rule:    rule,
-		Warning: unlessCertain(name == "", warning(name, subject)),
+		Warning: unlessCertain(name == "", name.of(subject)),
 	}}
 }
 
@@ -74,13 +74,13 @@ func (r reaction) ofClient(later provider.List[provider.Call]) []Finding {
 	switch {
 	case !r.Adds() || !r.Failure.MayHaveActed():
 	case r.Step.WithoutKeys && len(retries) > 0: // the request may only be a search
-		return r.finding("client_retry", ruleWithoutKeys,
+		return r.finding(warnClientRetry, ruleWithoutKeys,
 			"Its client sent the request again, although the provider may have acted. A provider without keys then acts twice.",
 			"Turn the client's retries off."+readRemedy(r.Call))
 	case len(newKeys) > 0:
 		return []Finding{changedKey(r.Call, newKeys[0])}
 	case later.Has(r.isFallback):
-		return r.finding("fallback", ruleOutcome,
+		return r.finding(warnFallback, ruleOutcome,
 			"Its function then called another host, which knows nothing of the first call, so both can take effect.",
 			"Return the error. Try another provider only after a refusal, in a step of its own.")
 	}
@@ -103,27 +103,27 @@ func (r reaction) ofFunction() []Finding {
 	case outcome == steptrace.Succeeded && r.Failure.Status == http.StatusConflict: // it can mean "exists already"
 	case outcome == steptrace.Refused && r.Failure.Status == http.StatusConflict:
 		// It can mean "sold out". Accepting that must not accept the refusal of other statuses.
-		return r.finding("conflict", ruleOutcome,
+		return r.finding(warnConflict, ruleOutcome,
 			"It is stored as refused, but many providers send 409 while an earlier try with the same key is still running.",
 			"Return the error, unless the response's body or the provider's documentation rules that out.")
 	case outcome == steptrace.Refused:
 		// A 401 may be final, as for a customer's revoked token. A refused compensation can be tried again.
 		// Without keys, no earlier try of the call can have had an effect.
 		certain := r.Failure.MayHaveActed() || (rateLimited && r.Step.Kind == steptrace.Call && !r.Step.WithoutKeys)
-		return r.finding(unlessCertain(certain, "false_refusal"), ruleOutcome,
+		return r.finding(unlessCertain(certain, warnFalseRefusal), ruleOutcome,
 			"It is stored as refused, although the provider has not declined it.",
 			"Use steps.Refuse only for a definite rejection by the provider, and return other errors unchanged.")
 	case outcome == steptrace.NotSent && r.Adds() && r.Failure.MayHaveActed():
 		// On a real connection, the step sees a lost response itself, and ignores the mark.
-		return r.finding(unlessCertain(r.doublesEffect() && r.Failure.Status != 0, "false_not_sent"), ruleWithoutKeys,
+		return r.finding(unlessCertain(r.doublesEffect() && r.Failure.Status != 0, warnFalseNotSent), ruleWithoutKeys,
 			"Its function returned steps.NotSent, although the provider may have acted.",
 			"Use NotSent only if the provider has certainly received nothing, or for the status 429.")
 	case outcome == steptrace.Succeeded: // the call may be optional, like the release of a hold that expires anyway
-		return r.finding("false_success", ruleOutcome,
+		return r.finding(warnFalseSuccess, ruleOutcome,
 			"Its function returned no error, so it is stored as successful, and is never repeated.",
 			"Check the response's status, and return the error.")
 	case outcome == steptrace.Unknown && rateLimited && r.doublesEffect():
-		return r.finding("rate_limit", ruleWithoutKeys,
+		return r.finding(warnRateLimit, ruleWithoutKeys,
 			"Its function did not mark the error, so each rate limit leaves an uncertain step for a lookup or an operator.",
 			"For the status 429, return steps.NotSent(consumer.Postpone(wait, limit, err)).")
 	}
@@ -136,11 +136,11 @@ func (r reaction) ofLookup() []Finding {
 	sendsKey := own.Has(func(c provider.Call) bool { return c.Mentions(r.Step.Key) })
 	switch {
 	case r.Step.Outcome == steptrace.Succeeded:
-		return r.finding("false_lookup", ruleTimeout,
+		return r.finding(warnFalseLookup, ruleTimeout,
 			`It returned no error. After "not found", the step repeats a call that may have had its effect.`,
 			"Return an error if the search fails.")
 	case len(own) > 0 && !sendsKey:
-		return r.finding("lookup_without_key", RuleStep,
+		return r.finding(warnLookupWithoutKey, RuleStep,
 			"The call does not send its key, so even a search that works misses it, or can find another call.",
 			"Send the key in a field that the provider can search, such as a reference, and search for that.")
 	}
@@ -161,17 +161,17 @@ func (r reaction) ofHandler(end End) []Finding {
 	const returnIt = "Return every error of steps.Undo unchanged, and every error of steps.Do except ErrRefused and ErrUndone."
 	switch {
 	case later.Has(isUndo) && !compensating:
-		return r.finding("early_undo", RuleSaga,
+		return r.finding(warnEarlyUndo, RuleSaga,
 			"The handler called steps.Undo, although the call may have succeeded, or may succeed in a retry.",
 			"Compensate only after ErrRefused or ErrUndone, and return other errors.")
 	case end == Commits:
-		return r.finding("ignored_error", ruleDecline,
+		return r.finding(warnIgnoredError, ruleDecline,
 			"The handler ignored the error and committed, so nothing repeats the call or learns its outcome.", returnIt)
 	case fallsBack:
-		return r.finding("ignored_error", ruleDecline,
+		return r.finding(warnIgnoredError, ruleDecline,
 			"The handler ignored the error and tried another step instead, so both calls can take effect.", returnIt)
 	case end == GivesUp && !r.Step.WithoutKeys && r.Failure.Status != http.StatusUnauthorized:
-		return r.finding("permanent_error", ruleDecline,
+		return r.finding(warnPermanentError, ruleDecline,
 			"The handler treated that as final, so nothing repeats the call or learns its outcome.",
 			"Do not mark this error with consumer.Permanent. In a request, respond with 503 instead of 402.")
 	}

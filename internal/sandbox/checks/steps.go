@@ -28,7 +28,7 @@ func outsideStore(r sandbox.Record) []Finding {
 			"calls the provider, so a wrong handler passes.",
 		Remedy:  "Make the store from Env.Pool, with steps.New(e.Pool, steps.Config{}).",
 		Rule:    ruleStore,
-		Warning: "outside_store",
+		Warning: warnOutsideStore.of(""),
 	}}
 }
 
@@ -38,7 +38,7 @@ func (k *Checker) stepWarnings(r sandbox.Record) (found []Finding) {
 			Problem: fmt.Sprintf("the step %q logged a warning:", w.Step),
 			Remedy:  w.Message,
 			Rule:    RuleStep,
-			Warning: unlessCertain(k.FailOnStepWarnings, warning("step_warning", w.Step)),
+			Warning: unlessCertain(k.FailOnStepWarnings, warnStepWarning.of(w.Step)),
 		})
 	}
 	return found
@@ -63,9 +63,9 @@ func lostContext(r sandbox.Record) (found []Finding) {
 			found = append(found, Finding{
 				Problem: fmt.Sprintf("%s sends a request without its context, so the step cannot time it out, and the test cannot fail it:", s) +
 					quote(calls[0].Target()),
-				Remedy:  "Give the request the context that the step passes to your function.",
+				Remedy:  "Give the request the context that the step passes to your function.\n" + contextRemedy,
 				Rule:    ruleStore,
-				Warning: warning("step_context", s.Name),
+				Warning: warnStepContext.of(s.Name),
 			})
 		}
 	}
@@ -82,7 +82,7 @@ func refusalWithoutCall(r sandbox.Record) (found []Finding) {
 					"that would record that the call has had no effect, although it may have had one.", s, s.Attempt.Work),
 				Remedy:  "Check your own conditions, such as the order's status, before steps.Do.",
 				Rule:    RuleStep,
-				Warning: warning("own_refusal", s.Name),
+				Warning: warnOwnRefusal.of(s.Name),
 			})
 		}
 	}
@@ -99,7 +99,7 @@ func sharedStep(r sandbox.Record) (found []Finding) {
 						s, later.Attempt.Work, s.Attempt.Work, s.Scope, s.ScopeID),
 					Remedy:  "New work needs a new scope. Use Store.FromContext, and detect a double click by the status of a row.",
 					Rule:    ruleCharge,
-					Warning: warning("shared_step", s.Name),
+					Warning: warnSharedStep.of(s.Name),
 				})
 			}
 		}
@@ -123,7 +123,7 @@ func missingUndo(r sandbox.Record) (found []Finding) {
 						quote("Do:   "+fullName(s), "Undo: "+fullName(undo)),
 					Remedy:  "Call Undo for every step of the saga, with the same name and the same scope as Do.",
 					Rule:    RuleSaga,
-					Warning: warning("missing_undo", s.Name),
+					Warning: warnMissingUndo.of(s.Name),
 				})
 			}
 		}
@@ -145,7 +145,7 @@ func (k *Checker) clockInStep(r sandbox.Record) (found []Finding) {
 				Problem: "a step is named after the day or time at which the handler ran, so a later retry calls with a new key:" + quote(fullName(s)),
 				Remedy:  "Take the scope and the name from the message or request.",
 				Rule:    RuleStep,
-				Warning: "clock_in_step", // the step's name may change daily
+				Warning: warnClockInStep.of(""), // the step's name may change daily
 			})
 		}
 	}
@@ -166,7 +166,7 @@ func repeatedStep(r sandbox.Record) (found []Finding) {
 				Problem: fmt.Sprintf("%s succeeded for %s, and ran again for its copy:", c.Step, original) + quote(c.Target()),
 				Remedy:  "Each click has its own step, so the provider acts twice. Lock the order's row, and check its status before the step.",
 				Rule:    ruleCharge,
-				Warning: warning("double_click", c.Step.Name),
+				Warning: warnDoubleClick.of(c.Step.Name),
 			})
 		}
 	}

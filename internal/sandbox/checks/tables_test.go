@@ -3,8 +3,11 @@ package checks_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer/consumertest"
@@ -40,4 +43,21 @@ func TestTemplateWatchesEverySchema(t *testing.T) {
 	})
 	r.require(t, false)
 	require.Contains(t, r.output, `list "audit.notes" in Case.Ignore`)
+}
+
+// pgx reads the appended name of the copy as the value of application_name, so it connects to the user's database.
+// A pooler can have the same effect.
+func TestTemplateStopsIfItReachesAnotherDatabase(t *testing.T) {
+	r := userTest(t, noFaults, func() {
+		server, err := pgx.ParseConfig(pgtest.URL(t))
+		require.NoError(t, err)
+		c := requestCase(t, right, payInRequest)
+		c.DatabaseURL = fmt.Sprintf("host=%s port=%d user=%s password='%s' dbname=%s application_name=",
+			server.Host, server.Port, server.User, server.Password, server.Database)
+		c.Template = "template0"
+		c.Migrate = func(context.Context, *pgxpool.Pool) error { return errors.New("Migrate was called") }
+		idempotencytest.Run(t, c)
+	})
+	r.require(t, false)
+	require.Contains(t, r.output, "has reached the database")
 }

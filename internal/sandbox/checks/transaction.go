@@ -35,7 +35,7 @@ func writesAfterFailure(r sandbox.Record) (found []Finding) {
 			Problem: "the handler writes outside its transaction when its provider fails:" + quote(w.SQL),
 			Remedy:  "That write stays, although the call may have succeeded, or may succeed in a retry. Only return the error.",
 			Rule:    RuleHandler,
-			Warning: warning("write_after_failure", w.Relation),
+			Warning: warnWriteAfterFailure.of(w.Relation),
 		})
 	}
 	return found
@@ -43,12 +43,12 @@ func writesAfterFailure(r sandbox.Record) (found []Finding) {
 
 // outsideTables only warns, because a correct handler may write to a table that all tests share, like a job queue.
 func outsideTables(r sandbox.Record) (found []Finding) {
-	for _, table := range r.Outside {
+	for _, table := range r.OutsideTables {
 		found = append(found, Finding{
 			Problem: "the handler writes to " + table + ", which is outside the test's schema. Every run changes that table, and none compares it.",
 			Remedy:  "Set Case.Template, which gives each run a database of its own.",
 			Rule:    ruleTables,
-			Warning: warning("outside_table", table),
+			Warning: warnOutsideTable.of(table),
 		})
 	}
 	return found
@@ -108,7 +108,7 @@ func HiddenError(err error) []Finding {
 		Problem: "the handler returns only the text of a database error, so a deadlock or an outage can use up its attempts:" + quote(err.Error()),
 		Remedy:  "Return the error unchanged, or wrap it with %w instead of %v.",
 		Rule:    ruleDatabase,
-		Warning: "hidden_error",
+		Warning: warnHiddenError.of(""),
 	}}
 }
 
@@ -129,7 +129,7 @@ func PendingKey(key string, r sandbox.Record, rows tables.Schema) []Finding {
 		Problem: "the handler responds with 202, but no event or row holds its key. Nothing can finish that key, so it never expires.",
 		Remedy:  "Put the request's Call into the command, for Keys.Finish. If the 202 is final, list the operation in Config.FinalAccepted.",
 		Rule:    rulePending,
-		Warning: "pending_key",
+		Warning: warnPendingKey.of(""),
 	}}
 }
 
@@ -147,7 +147,7 @@ func sessionState(r sandbox.Record) (found []Finding) {
 				Problem: "the effect of this statement outlives the transaction, and reaches whatever uses the connection next:" + quote(sql),
 				Remedy:  remedy,
 				Rule:    RuleHandler,
-				Warning: warning("session_state", subject),
+				Warning: warnSessionState.of(subject),
 			})
 		}
 		if change, changes := sqlscan.ChangesSession(sql, nil); changes {

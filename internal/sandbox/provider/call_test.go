@@ -40,3 +40,10 @@ func TestOnlyTheValuesOfARequestAreCompared(t *testing.T) {
 		require.False(t, c.first.Repeats(c.different), name)
 	}
 }
+
+func TestOnlyAUUIDIsFoundWithoutItsHyphens(t *testing.T) {
+	t.Parallel()
+	transfer := received(t, "", "<EndToEndId>5f0c7c1e8a524b6d9c3e2d7f41a9b860</EndToEndId><Amount>12</Amount>")
+	require.True(t, transfer.Mentions("5f0c7c1e-8a52-4b6d-9c3e-2d7f41a9b860"))
+	require.False(t, transfer.Mentions("1-2"))
+}

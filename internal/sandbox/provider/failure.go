@@ -7,11 +7,12 @@ import (
 	"net/http"
 )
 
-// Failure is an end of a request that is neither a success nor a decline. The zero value is no failure.
+// Failure is an error or an error response that a request gets instead of reaching the mock. None of them means that
+// the provider has declined the request. The zero value is no failure.
 type Failure struct {
 	Status  int   // of the response
 	err     error // instead of a response
-	planned bool  // it does not merely keep a request from the service
+	planned bool  // it comes from the plan of an Outage; the others only hide an unexpected request from the mock
 }
 
 // LostResponses returns the failures without a response. Clients often treat a timeout differently from the others.
@@ -43,9 +44,11 @@ func (f Failure) String() string {
 	return fmt.Sprintf("the status %d", f.Status)
 }
 
-// write responds in JSON, because a client that ignores the status would notice any other body by accident. The body
-// repeats the status, because some SDKs, such as Twilio's, take it only from there. That of a 401 does not, because such
-// a client would also notice a number where its result has a string.
+// write sends f as a response. The body is JSON, so that a wrong client that ignores the status decodes it without an error,
+// as in production. It repeats the status, because some SDKs, such as Twilio's, read it only from the body.
+//
+// The body of a 401 omits the status. A wrong client whose result has a string field "status" cannot decode that number,
+// so it would otherwise return an error by accident for every failure, and pass.
 func (f Failure) write(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "application/json")
 	if f.Status == http.StatusTooManyRequests {

@@ -2,34 +2,27 @@ package provider
 
 import (
 	"io"
-	"net/http"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/steptrace"
 )
 
-// Outage gives each request of a step or compensation its failures, one per attempt. The retries then get past
-// that step and fail at the next, so one run can test a whole saga. An Outage serves one run at a time.
+// Outage makes the requests of steps and compensations fail, as its plan says. Each attempt gets at most one planned
+// failure. Once a step has had all of them, the next attempt reaches the following step, so one run can test a whole saga.
+// An Outage serves one run at a time.
 //
-// The service is the user's mock, which may fail the test if it gets a request that it does not expect. It therefore
-// gets only those of a run without faults. All others fail too, such as a lookup.
-// The exception is a client's retry outside of a step.
+// The user's mock may fail the test for a request that it does not expect. After a failure, Outage therefore also fails
+// each request that the runs without faults have not sent, such as that of a lookup.
 type Outage struct {
-	strict   bool // otherwise only the first request with a key of each work fails, once, and no lookup runs after that
-	baseline List[Call]
-	timeout  time.Duration        // of a run
-	pending  map[target][]Failure // has no empty list
-	varying  map[Site]bool        // their parameters may come from the clock
+	strict   bool          // is Case.Strict
+	baseline List[Call]    // the requests of a run without faults
+	timeout  time.Duration // of a run
+	pending  plan          // the failures that have not been injected yet
+	varying  map[Site]bool // their parameters may come from the clock
 
 	runs     int
 	injected int       // in the current run
 	began    time.Time // of the current run
-}
-
-// target is a request of one message or request.
-type target struct {
-	work Work
-	site Site
 }
 
 // These limits keep a long series of steps, and a client that never gives up, from outlasting the test.
@@ -44,44 +37,32 @@ const (
 
 // NewOutage returns an Outage for the requests of two runs without faults.
 func NewOutage(first, second List[Call], timeout time.Duration, failures []Failure, strict bool) *Outage {
-	o := &Outage{strict: strict, baseline: first, timeout: timeout, pending: map[target][]Failure{}, varying: map[Site]bool{}}
-	var planned List[Call]
-	for i, c := range first {
+	o := &Outage{strict: strict, baseline: first, timeout: timeout, varying: map[Site]bool{}}
+	if strict {
+		o.pending = strictPlan(first, failures)
+	} else {
+		o.pending = briefPlan(first, failures[0])
+	}
+	for _, c := range first {
 		if c.NeedsKey() && !second.Has(c.Repeats) {
 			o.varying[c.Site()] = true
-		}
-		// Without a key, a login cannot be told from the call, except that it comes first.
-		mayBeLogin := c.Step.WithoutKeys && first[i+1:].Has(func(later Call) bool { return later.Acts && later.Step.Number == c.Step.Number })
-		t := target{c.Attempt.Work, c.Site()}
-		if !c.Acts || c.Step.Number == 0 || mayBeLogin || o.pending[t] != nil {
-			continue
-		}
-		if selected := o.selectFor(c, failures, planned); len(selected) > 0 {
-			o.pending[t] = selected
-			planned = append(planned, c)
 		}
 	}
 	return o
 }
 
-// selectFor returns the failures that c gets, given the earlier requests that get some.
-func (o *Outage) selectFor(c Call, failures []Failure, planned List[Call]) []Failure {
-	switch {
-	case o.strict && !planned.Has(func(earlier Call) bool { return earlier.Site() == c.Site() }):
-		return List[Failure](failures).Where(func(f Failure) bool { return f.Status != http.StatusConflict || c.NeedsKey() })
-	case !o.strict && (!c.NeedsKey() || planned.Has(func(earlier Call) bool { return earlier.Attempt.Work == c.Attempt.Work })):
-		return nil
-	}
-	return failures[:1] // another message may take another branch, but clients wait between their tries
-}
-
-// skipsLookup reports whether f finds nothing without being run. The service has not received the call that it looks for.
+// skipsLookup reports whether the lookup f must find nothing without being run. That result is right, because a failed
+// request never reaches the mock. With Strict, f first runs once and fails, which tests how it reports an error.
 func (o *Outage) skipsLookup(f steptrace.Func, earlier List[Call]) bool {
-	return earlier.Has(func(c Call) bool { return c.Failed() && (!o.strict || c.Step.Func == f) })
+	failed := earlier.Where(Call.Failed)
+	if o.strict {
+		return failed.Has(func(c Call) bool { return c.Step.Func == f })
+	}
+	return len(failed) > 0
 }
 
-// NextRun reports whether another run is needed. One is not enough if a step cannot continue after its failure,
-// like one without keys.
+// NextRun reports whether the test needs another run to inject the remaining failures. A step without keys, for example,
+// gets only one failure per run, because it then waits for an operator.
 func (o *Outage) NextRun() bool {
 	needed := o.runs == 0 || (len(o.pending) > 0 && o.injected > 0 && o.runs < maxRuns)
 	o.runs++
@@ -89,7 +70,7 @@ func (o *Outage) NextRun() bool {
 	return needed
 }
 
-// NeedsRetry reports whether the attempt has had a failure that the next one gets past.
+// NeedsRetry reports whether the attempt has had a planned failure. The kit must then retry its message or request.
 func (o *Outage) NeedsRetry(attempt Log) bool {
 	return attempt.Calls.Has(func(c Call) bool { return c.Failure.planned })
 }
@@ -123,7 +104,7 @@ func (o *Outage) decide(c Call, earlier List[Call]) Failure {
 	case len(inRun) > 0 && !o.knowsRoute(c):
 		failure = Failure{err: io.ErrUnexpectedEOF}
 	case len(inAttempt) == 0 && c.Acts:
-		failure = o.take(target{c.Attempt.Work, c.Site()})
+		failure = o.take(c.target())
 	}
 	if failure != (Failure{}) {
 		c.Step.cancelAfter(o.timeout / retryingShare)
@@ -131,15 +112,16 @@ func (o *Outage) decide(c Call, earlier List[Call]) Failure {
 	return failure
 }
 
-// decideAgain returns the failure of c, whose function has already had the given failures.
+// decideAgain returns the failure of c, whose function has already sent the given failed requests in this attempt.
+// It repeats the first failure, so that a client's own retries cannot hide that failure from the function.
 func (o *Outage) decideAgain(c Call, failed List[Call]) Failure {
 	if !c.InStep() && failed.Has(c.Repeats) && o.knowsRoute(c) {
-		return Failure{} // outside of a step, no cancellation can end a client's retries
+		return Failure{} // c lacks the context of a step, so only a success can end its client's retries
 	}
 	if len(failed) == maxTries {
 		c.Step.cancelAfter(0)
 	}
-	return failed[0].Failure // the function can learn nothing more, and its client's retries fail too
+	return failed[0].Failure
 }
 
 // knowsRoute reports whether the service has got a request like c without faults.
@@ -147,7 +129,7 @@ func (o *Outage) knowsRoute(c Call) bool {
 	return o.baseline.Has(func(known Call) bool { return known.route() == c.route() })
 }
 
-// take removes and returns the next failure of t, if the run has room for it.
+// take removes and returns the next planned failure of t. It returns none once the run has reached a limit.
 func (o *Outage) take(t target) Failure {
 	failures := o.pending[t]
 	if len(failures) == 0 || o.injected == maxFailures || time.Since(o.began) > o.timeout/failingShare {
@@ -163,7 +145,7 @@ func (o *Outage) take(t target) Failure {
 	return failure
 }
 
-// cancelAfter ends the retries of the function's client, as the step's own timeout would do later.
+// cancelAfter cancels the context of s, which ends its client's retries sooner than the step's timeout would.
 func (s Step) cancelAfter(delay time.Duration) {
 	if s.cancel != nil {
 		time.AfterFunc(delay, s.cancel)
