@@ -118,7 +118,11 @@ var errPlain = errors.New("no such account")
 
 var wrong = map[string]wrongHandler{
 	"missing Input": {
-		changedCharge(func(payment) []steps.Option { return nil }),
+		changedCharge(http.MethodPost, func(payment) []steps.Option { return nil }),
+		[]string{"fault/changed_after_rollback", "cents=9000", "steps.Input"},
+	},
+	"missing Input of a PUT": {
+		changedCharge(http.MethodPut, func(payment) []steps.Option { return nil }),
 		[]string{"fault/changed_after_rollback", "cents=9000", "steps.Input"},
 	},
 	"pool": {

@@ -49,7 +49,7 @@ func changedAfterRollback(sc *scenario) {
 
 // calls describes the run's requests that have an effect.
 func (r *run) calls() []string {
-	return provider.Contents(r.Provider.Log().Calls.Where(provider.Call.Adds))
+	return provider.Contents(r.Provider.Log().Calls.Where(func(c provider.Call) bool { return c.Acts }))
 }
 
 // stableCalls returns the calls that m makes in both of two runs. Others vary for reasons such as the time.
@@ -61,7 +61,7 @@ func (sc *scenario) stableCalls(m *consumer.Message) []string {
 	}
 	first := calls()
 	if len(first) == 0 {
-		sc.t.Fatal("consumertest: Case.Changed: with this body, the handler sends no POST or PATCH through Env.HTTP")
+		sc.t.Fatal("consumertest: Case.Changed: with this body, the handler sends no POST, PUT, PATCH or DELETE through Env.HTTP")
 	}
 	second := calls()
 	return slices.DeleteFunc(first, func(call string) bool { return !slices.Contains(second, call) })

@@ -14,8 +14,8 @@ import (
 	"github.com/ackafter/ackafter/steps"
 )
 
-// changedCharge is a case whose handler charges in a step with the given options.
-func changedCharge(options func(payment) []steps.Option) consumertest.Case {
+// changedCharge is a case whose handler charges in a step with the given HTTP method and options.
+func changedCharge(method string, options func(payment) []steps.Option) consumertest.Case {
 	c := handler(ledger, func(e consumertest.Env) func(context.Context, pgx.Tx, payment) error {
 		store, invalid := steps.New(e.Pool, steps.Config{})
 		return func(ctx context.Context, tx pgx.Tx, p payment) error {
@@ -24,7 +24,7 @@ func changedCharge(options func(payment) []steps.Option) consumertest.Case {
 			}
 			_, err := steps.Do(ctx, store.FromContext(ctx), "charge", func(ctx context.Context, key string) (bool, error) {
 				body := strings.NewReader(fmt.Sprintf("key=%s&cents=%d", key, p.Cents))
-				request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://provider.example/charges", body)
+				request, err := http.NewRequestWithContext(ctx, method, "https://provider.example/charges", body)
 				if err != nil {
 					return false, err
 				}
@@ -48,7 +48,12 @@ func changedCharge(options func(payment) []steps.Option) consumertest.Case {
 
 func TestChangedMessagePassesWithInput(t *testing.T) {
 	t.Parallel()
-	c := changedCharge(func(p payment) []steps.Option { return []steps.Option{steps.Input(p.Cents)} })
-	c.DatabaseURL = pgtest.URL(t)
-	consumertest.Run(t, c)
+	for _, method := range []string{http.MethodPost, http.MethodPut} {
+		t.Run(method, func(t *testing.T) {
+			t.Parallel()
+			c := changedCharge(method, func(p payment) []steps.Option { return []steps.Option{steps.Input(p.Cents)} })
+			c.DatabaseURL = pgtest.URL(t)
+			consumertest.Run(t, c)
+		})
+	}
 }

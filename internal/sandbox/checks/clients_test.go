@@ -116,3 +116,58 @@ func TestIgnoredStatusIsFoundAlthoughTheResultHasAStatus(t *testing.T) {
 		consumertest.Run(t, c)
 	}).require(t, false, "false_success:unchecked")
 }
+
+// contextTransport is the remedy for an SDK that takes no context.
+type contextTransport func(*http.Request) (*http.Response, error)
+
+func (f contextTransport) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// withoutContext sends a request like such an SDK. Only the right handler has the transport.
+var withoutContext = []pair{{"sms", `without a key.*transport that sets\s+that context`, func(ctx context.Context, s shop) error {
+	return s.do(ctx, func(ctx context.Context, key string) error {
+		next := s.client.Transport
+		sdk := s
+		sdk.client = either(s, s.client, &http.Client{Transport: contextTransport(func(r *http.Request) (*http.Response, error) {
+			return next.RoundTrip(r.WithContext(ctx))
+		})})
+		return sdk.sendWithoutKey(context.Background(), key)
+	}, steps.WithoutKeys())
+}}}
+
+func TestReportAdvisesATransportForAnSDKWithoutContexts(t *testing.T) {
+	userTest(t, noFaults, func() {
+		consumertest.Run(t, consumerCase(t, wrong, withoutContext, "a"))
+	}).requireMistakes(t, withoutContext)
+}
+
+func TestSDKWithThatTransportPasses(t *testing.T) {
+	userTest(t, consumerFaults, func() {
+		consumertest.Run(t, consumerCase(t, right, withoutContext, "a"))
+	}).require(t, true)
+}
+
+func TestClientThatReadsTheStatusFromTheBodyPasses(t *testing.T) {
+	sms := pair{name: "sms", handle: func(ctx context.Context, s shop) error {
+		return s.do(ctx, func(ctx context.Context, _ string) error {
+			response, err := s.postTo(ctx, "sms.test", "")
+			if err != nil {
+				return err
+			}
+			defer response.Body.Close()
+			if response.StatusCode == http.StatusOK {
+				return nil
+			}
+			var failure struct{ Status status }
+			if err := json.NewDecoder(response.Body).Decode(&failure); err != nil {
+				return err
+			}
+			if failure.Status == http.StatusTooManyRequests {
+				return steps.NotSent(failure.Status)
+			}
+			return failure.Status
+		}, steps.WithoutKeys())
+	}}
+	userTest(t, "/fault/provider_error", func() {
+		consumertest.Run(t, consumerCase(t, right, []pair{sms}, "a"))
+	}).require(t, true)
+}

@@ -220,7 +220,7 @@ var mistakesInLongOutages = []pair{
 	}},
 }
 
-// warningsInLongOutages need one too, or would not be the first step without keys in warningsInFaults.
+// warningsInLongOutages need such a failure too.
 var warningsInLongOutages = []pair{
 	{"eager", "client_retry:eager", func(ctx context.Context, s shop) error {
 		return s.do(ctx, func(ctx context.Context, key string) error {
