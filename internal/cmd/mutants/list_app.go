@@ -41,4 +41,8 @@ var appMutants = []mutant{
 		"case !*yes:", "case !*yes && len(d.Ticks) > 1:", "./cmd/ackafter", "MissedNights"},
 	{"periodic: jobs run writes the tick of a removed job", "cmd/ackafter/jobs.go",
 		"&& !job.Running:", "&& false:", "./cmd/ackafter", "JobCommands"},
+	{"app: a lost connection keeps its locks for hours", "connections.go",
+		"if keepalives == linuxKeepalives {", "if false {", ".", "TestOnlyDefaultKeepalives"},
+	{"app: an operator's keepalives are replaced", "connections.go",
+		"if keepalives == linuxKeepalives {", "if true {", ".", "TestOnlyDefaultKeepalives"},
 }
