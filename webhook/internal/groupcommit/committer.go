@@ -38,6 +38,10 @@ var (
 	errPanicked = errors.New("a hook or tracer of the pool has panicked")
 )
 
+// An item's timeout divided by groupTimeoutDivisor is the timeout of an attempt with several items. Without that,
+// one connection that stops responding would use up the time of all these items.
+const groupTimeoutDivisor = 3
+
 // Committer writes items in groups. Create one with [New]. It is safe for concurrent use.
 type Committer[T any] struct {
 	write   WriteFunc[T]
@@ -83,9 +87,8 @@ func (c *Committer[T]) add(e *entry[T]) {
 // attempt writes g once. If that panics, the rest of the group is retried without its leader.
 func (c *Committer[T]) attempt(ctx context.Context, g *group[T]) {
 	if len(g.entries) > 1 {
-		// Otherwise one connection that stops responding would use up the time of all these items.
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.timeout/3)
+		ctx, cancel = context.WithTimeout(ctx, c.timeout/groupTimeoutDivisor)
 		defer cancel()
 	}
 	outcome, err := Transient, errPanicked

@@ -17,6 +17,15 @@ const (
 	stallTimeout = time.Second
 	// serialPeriod limits how long order takes precedence over throughput.
 	serialPeriod = 2 * time.Second
+
+	// An item's timeout divided by targetDivisor is the target duration of an attempt.
+	targetDivisor = 16
+	// An attempt that takes more than stallFactor times the target has stalled.
+	stallFactor = 2
+	// The next attempt is expected to need forecastFactor times as long as the last one. Because one attempt is a poor
+	// forecast, the result is at least the target, and at most maxForecastFactor times the target.
+	forecastFactor    = 2
+	maxForecastFactor = 4
 )
 
 // mode says when a group may start.
@@ -52,7 +61,7 @@ type schedule[T any] struct {
 }
 
 func newSchedule[T any](writers int, timeout time.Duration) schedule[T] {
-	return schedule[T]{writers: writers, target: timeout / 16, groupSize: 1}
+	return schedule[T]{writers: writers, target: timeout / targetDivisor, groupSize: 1}
 }
 
 // add lets e wait for a group. An entry that is retried regains its place.
@@ -135,7 +144,7 @@ func (s *schedule[T]) delay(now time.Time) time.Duration {
 // take removes the oldest entries that can share a group. It passes over those that are about to time out, if others
 // fill the group. Otherwise, under overload, every attempt would start too late and be canceled.
 func (s *schedule[T]) take(now time.Time) []*entry[T] {
-	needed := min(max(2*s.lastTook, s.target), 4*s.target) // bounded, because one attempt is a poor forecast
+	needed := min(max(forecastFactor*s.lastTook, s.target), maxForecastFactor*s.target)
 	surplus := max(len(s.waiting)-s.groupSize, 0)
 	from := min(s.expiring(now.Add(needed)), surplus)
 	first := s.waiting[from]
@@ -179,7 +188,7 @@ func (s *schedule[T]) finish(g *group[T], outcome Outcome, err error, now time.T
 
 // adapt sets the mode and the size of the next groups, after the server has completed one of the given size.
 func (s *schedule[T]) adapt(size int, now time.Time) {
-	stalled := s.lastTook > 2*s.target && s.groupSize > 1 // a server that is always this slow needs every writer
+	stalled := s.lastTook > stallFactor*s.target && s.groupSize > 1 // a server that is always this slow needs every writer
 	if stalled && len(s.waiting) > 0 {
 		s.enter(serial, now.Add(serialPeriod))
 	}
