@@ -119,4 +119,10 @@ var inboxMutants = []mutant{
 		"\t\ts.addSQSClaims(p, c)\n", "", "./inbox", "EitherID"},
 	{"inbox: a drain finds its IDs through any index", "inbox/sql_retry.go",
 		"order by message_id for update skip locked) r", "for update skip locked) r", "./inbox", "SecondBacklog"},
+	{"inbox: a queued statement keeps a column's old type", "internal/postgres/txguard/queue.go",
+		"invalidateUnsent(ctx, conn, err)", "", "./inbox", "TestUnsentStatement/queued"},
+	{"inbox: a handler's batch keeps a column's old type", "internal/postgres/txguard/tx.go",
+		"invalidateUnsent(ctx, t.conn, result)", "", "./inbox", "TestUnsentStatement/batch"},
+	{"inbox: invalidating a statement runs it", "internal/postgres/txguard/queue.go",
+		`, pgx.StrictNamedArgs{"": nil})`, ")", "./inbox", "TestUnsentStatement/queued"},
 }
