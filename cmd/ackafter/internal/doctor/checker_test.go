@@ -164,6 +164,8 @@ func TestRabbitMQ(t *testing.T) {
 	for name, arguments := range map[string]string{
 		"plain":   "",
 		"policy":  "",
+		"single":  `"x-single-active-consumer": true`,
+		"shared":  `"x-single-active-consumer": false`,
 		"limit":   `"x-queue-type": "quorum", "x-delivery-limit": 5`,
 		"unbound": `"x-max-length": 9, "x-dead-letter-exchange": "nowhere"`,
 	} {
@@ -179,6 +181,10 @@ func TestRabbitMQ(t *testing.T) {
 		assert.Contains(c, text, `ok queue policy: messages go to the dead-letter exchange "amq.fanout" after a TTL of 10m`)
 		assert.Contains(c, text, "problem queue limit: messages are deleted at the delivery limit of 5")
 		assert.Contains(c, text, "note queue limit: the queue has only one replica")
+		assert.Contains(c, text, "note queue plain: the queue has no single active consumer")
+		assert.Contains(c, text, "note queue shared: the queue has no single active consumer")
+		assert.Contains(c, text, "ok queue single: no delivery limit")
+		assert.NotContains(c, text, "queue single: the queue has no single active consumer")
 		assert.Contains(c, text, "problem queue unbound: messages are lost when the queue is full")
 	}, 40*time.Second, 500*time.Millisecond)
 }
