@@ -48,8 +48,8 @@ func (db *DB) newDatabaseRun(ctx context.Context, t *testing.T) *Run {
 func (db *DB) clone(ctx context.Context, t *testing.T, from, name string) *DB {
 	t.Helper()
 	if _, err := db.Admin.Exec(ctx, "create database "+name+" template "+pgx.Identifier{from}.Sanitize()); err != nil {
-		t.Fatalf("copy Case.Template: %v\nThe role needs the attribute createdb, and must own that database unless it is marked as a template.\n"+
-			"Nothing may be connected to it, not even a pooler, so DATABASE_URL must name another one, such as postgres.", err)
+		t.Fatalf("copy Case.Template: %v\nThat database must exist, and nothing may be connected to it, not even a pooler.\n"+
+			"The role needs the attribute createdb, and must own the database unless it is marked as a template.", err)
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), db.setupTimeout())
