@@ -25,7 +25,7 @@ import (
 // With KeepOrder, no handler runs for a new message of such a key. The claim then leaves a draining key
 // unlocked, because a retry skips a locked key, and storing new messages would keep interrupting the drain.
 
-// maxKeyLocks is the number of keys that one transaction locks at most. It is the default of
+// maxKeyLocks is the number of keys that one transaction locks at most. It does not exceed the default of
 // max_locks_per_transaction.
 const maxKeyLocks = 64
 
