@@ -47,9 +47,10 @@ func changedAfterRollback(sc *scenario) {
 	}
 }
 
-// calls describes the run's requests that have an effect.
+// calls describes the run's requests that have an effect. It omits a PUT or DELETE outside of steps, which every
+// attempt sends again, and may send with other content.
 func (r *run) calls() []string {
-	return provider.Contents(r.Provider.Log().Calls.Where(func(c provider.Call) bool { return c.Acts }))
+	return provider.Contents(r.Provider.Log().Calls.Where(func(c provider.Call) bool { return c.Adds() || (c.Acts && c.InStep()) }))
 }
 
 // stableCalls returns the calls that m makes in both of two runs. Others vary for reasons such as the time.
@@ -61,7 +62,7 @@ func (sc *scenario) stableCalls(m *consumer.Message) []string {
 	}
 	first := calls()
 	if len(first) == 0 {
-		sc.t.Fatal("consumertest: Case.Changed: with this body, the handler sends no POST, PUT, PATCH or DELETE through Env.HTTP")
+		sc.t.Fatal("consumertest: Case.Changed: with this body, the handler changes nothing through Env.HTTP in a step, and sends no POST or PATCH")
 	}
 	second := calls()
 	return slices.DeleteFunc(first, func(call string) bool { return !slices.Contains(second, call) })

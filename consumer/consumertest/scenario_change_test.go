@@ -2,6 +2,7 @@ package consumertest_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/steps"
@@ -56,4 +58,37 @@ func TestChangedMessagePassesWithInput(t *testing.T) {
 			consumertest.Run(t, c)
 		})
 	}
+}
+
+// The PUT holds a serial number, which is higher after a rollback.
+func TestChangedMessageMayAlterAPutOutsideOfSteps(t *testing.T) {
+	t.Parallel()
+	c := handler(ledger+"; create sequence versions", func(e consumertest.Env) func(context.Context, pgx.Tx, payment) error {
+		send := func(ctx context.Context, method, path string) error {
+			request, err := http.NewRequestWithContext(ctx, method, "https://provider.example"+path, nil)
+			if err != nil {
+				return err
+			}
+			response, err := e.HTTP.Do(request)
+			if err != nil {
+				return err
+			}
+			return response.Body.Close()
+		}
+		return func(ctx context.Context, tx pgx.Tx, p payment) error {
+			var version int
+			if err := tx.QueryRow(ctx, "select nextval('versions')").Scan(&version); err != nil {
+				return err
+			}
+			return errors.Join(
+				book(ctx, tx, p),
+				send(ctx, http.MethodPost, "/receipts/"+consumer.MessageFrom(ctx).ID),
+				send(ctx, http.MethodPut, fmt.Sprintf("/payments/%d?version=%d", p.Cents, version)),
+			)
+		}
+	})
+	c.Changed = consumertest.JSON(payment{"a", 9000})[0].Body
+	c.Except = consumertest.AllBut("changed_after_rollback")
+	c.DatabaseURL = pgtest.URL(t)
+	consumertest.Run(t, c)
 }

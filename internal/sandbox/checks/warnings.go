@@ -10,12 +10,12 @@ type warning string
 const (
 	warnSessionState      warning = "session_state"       // a setting, lock or temporary table that outlives the transaction
 	warnHiddenError       warning = "hidden_error"        // a database error that is wrapped with %v
-	warnOutsideTable      warning = "outside_table"       // a write to a table outside the test's schema, which no run compares
+	warnOutsideTable      warning = "outside_table"       // a write through tx to a table outside the test's schema, which no run compares
 	warnWriteAfterFailure warning = "write_after_failure" // a write outside the transaction after a provider has failed
 
 	warnChangingKey       warning = "changing_key"   // a new key in a retry, if the provider may still recognize the call
 	warnSharedKey         warning = "shared_key"     // one key for two operations
-	warnChangingParameter warning = "ackafter_calls" // a parameter that changes in a retry, or holds today's date
+	warnChangingParameter warning = "ackafter_calls" // a parameter that changes in a retry, or holds today's date; the entry ends in .NAME
 	warnClientRetry       warning = "client_retry"   // a client that can send the call of a step without keys again
 
 	warnOutsideStore warning = "outside_store" // a steps.Store that was not made from Env.Pool
@@ -29,7 +29,7 @@ const (
 
 	warnFalseRefusal     warning = "false_refusal"      // steps.Refuse after the status 401 or 429
 	warnConflict         warning = "conflict"           // steps.Refuse after the status 409
-	warnFalseSuccess     warning = "false_success"      // no error after a failed call
+	warnFalseSuccess     warning = "false_success"      // no error after a failed call, except for the status 409
 	warnFalseNotSent     warning = "false_not_sent"     // steps.NotSent although the provider may have acted
 	warnRateLimit        warning = "rate_limit"         // no steps.NotSent after the status 429, in a step without keys
 	warnFallback         warning = "fallback"           // a call to another host after an unknown outcome
@@ -37,7 +37,7 @@ const (
 	warnLookupWithoutKey warning = "lookup_without_key" // a steps.Lookup for a call that does not send its key
 	warnEarlyUndo        warning = "early_undo"         // steps.Undo after an unknown outcome
 	warnIgnoredError     warning = "ignored_error"      // a commit, or another step instead, after an error of a step or compensation
-	warnPermanentError   warning = "permanent_error"    // such an error that becomes permanent, or the status 402
+	warnPermanentError   warning = "permanent_error"    // a step's error that the handler makes permanent, or reports with the status 402
 
 	warnRepeatedEventID    warning = "repeated_event_id"     // one ID for two events, or for those of two requests
 	warnChangingEventID    warning = "changing_event_id"     // an ID from the clock, a serial number or a new UUID; the default in a request or batch

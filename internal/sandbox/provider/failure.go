@@ -47,8 +47,8 @@ func (f Failure) String() string {
 // write sends f as a response. The body is JSON, so that a wrong client that ignores the status decodes it without an error,
 // as in production. It repeats the status, because some SDKs, such as Twilio's, read it only from the body.
 //
-// The body of a 401 omits the status. A wrong client whose result has a string field "status" cannot decode that number,
-// so it would otherwise return an error by accident for every failure, and pass.
+// The body of a 401 omits the status. Suppose that a wrong client ignores the status, and decodes each body into a result
+// whose field "status" is a string. A number there makes it fail by accident, so only this body exposes its mistake.
 func (f Failure) write(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "application/json")
 	if f.Status == http.StatusTooManyRequests {

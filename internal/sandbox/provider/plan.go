@@ -5,7 +5,7 @@ import "net/http"
 // A plan has the failures of each request, in the order of its attempts. It has no empty list.
 type plan map[target][]Failure
 
-// target is a request of one message or request.
+// target is an outgoing request, together with the message or incoming request that causes it.
 type target struct {
 	work Work
 	site Site
