@@ -97,37 +97,45 @@ func (r reaction) isFallback(c provider.Call) bool {
 
 // ofFunction checks what the call or compensation has returned.
 func (r reaction) ofFunction() []Finding {
-	rateLimited := r.Failure.Status == http.StatusTooManyRequests
 	switch outcome := r.Step.Outcome; {
-	case outcome == steptrace.Refused && r.followsDecline():
-	case outcome == steptrace.Succeeded && r.Failure.Status == http.StatusConflict: // it can mean "exists already"
-	case outcome == steptrace.Refused && r.Failure.Status == http.StatusConflict:
-		// It can mean "sold out". Accepting that must not accept the refusal of other statuses.
-		return r.finding(warnConflict, ruleOutcome,
-			"It is stored as refused, but many providers send 409 while an earlier try with the same key is still running.",
-			"Return the error, unless the response's body or the provider's documentation rules that out.")
 	case outcome == steptrace.Refused:
-		// A 401 may be final, as for a customer's revoked token. A refused compensation can be tried again.
-		// Without keys, no earlier try of the call can have had an effect.
-		certain := r.Failure.MayHaveActed() || (rateLimited && r.Step.Kind == steptrace.Call && !r.Step.WithoutKeys)
-		return r.finding(unlessCertain(certain, warnFalseRefusal), ruleOutcome,
-			"It is stored as refused, although the provider has not declined it.",
-			"Use steps.Refuse only for a definite rejection by the provider, and return other errors unchanged.")
+		return r.ofRefusal()
 	case outcome == steptrace.NotSent && r.Adds() && r.Failure.MayHaveActed():
 		// On a real connection, the step sees a lost response itself, and ignores the mark.
 		return r.finding(unlessCertain(r.doublesEffect() && r.Failure.Status != 0, warnFalseNotSent), ruleWithoutKeys,
 			"Its function returned steps.NotSent, although the provider may have acted.",
 			"Use NotSent only if the provider has certainly received nothing, or for the status 429.")
+	case outcome == steptrace.Succeeded && r.Failure.Status == http.StatusConflict: // it can mean "exists already"
 	case outcome == steptrace.Succeeded: // the call may be optional, like the release of a hold that expires anyway
 		return r.finding(warnFalseSuccess, ruleOutcome,
 			"Its function returned no error, so it is stored as successful, and is never repeated.",
 			"Check the response's status, and return the error.")
-	case outcome == steptrace.Unknown && rateLimited && r.doublesEffect():
+	case outcome == steptrace.Unknown && r.Failure.Status == http.StatusTooManyRequests && r.doublesEffect():
 		return r.finding(warnRateLimit, ruleWithoutKeys,
 			"Its function did not mark the error, so each rate limit leaves an uncertain step for a lookup or an operator.",
 			"For the status 429, return steps.NotSent(consumer.Postpone(wait, limit, err)).")
 	}
 	return nil
+}
+
+// ofRefusal checks a call or compensation that has returned steps.Refuse.
+func (r reaction) ofRefusal() []Finding {
+	if r.followsDecline() {
+		return nil
+	}
+	// A 409 can mean "sold out". It has its own warning, so that accepting it does not accept the refusal of other statuses.
+	if r.Failure.Status == http.StatusConflict {
+		return r.finding(warnConflict, ruleOutcome,
+			"It is stored as refused, but many providers send 409 while an earlier try with the same key is still running.",
+			"Return the error, unless the response's body or the provider's documentation rules that out.")
+	}
+	// A 401 may be final, as for a customer's revoked token. A refused compensation can be tried again.
+	// Without keys, no earlier try of the call can have had an effect.
+	rateLimited := r.Failure.Status == http.StatusTooManyRequests
+	certain := r.Failure.MayHaveActed() || (rateLimited && r.Step.Kind == steptrace.Call && !r.Step.WithoutKeys)
+	return r.finding(unlessCertain(certain, warnFalseRefusal), ruleOutcome,
+		"It is stored as refused, although the provider has not declined it.",
+		"Use steps.Refuse only for a definite rejection by the provider, and return other errors unchanged.")
 }
 
 // ofLookup only warns, because a provider with keys deduplicates the repeated call.

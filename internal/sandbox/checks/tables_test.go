@@ -55,7 +55,7 @@ func TestTemplateStopsIfItReachesAnotherDatabase(t *testing.T) {
 		c.DatabaseURL = fmt.Sprintf("host=%s port=%d user=%s password='%s' dbname=%s application_name=",
 			server.Host, server.Port, server.User, server.Password, server.Database)
 		c.Template = "template0"
-		c.Migrate = func(context.Context, *pgxpool.Pool) error { return errors.New("Migrate was called") }
+		c.Migrate = func(context.Context, *pgxpool.Pool) error { return errors.New("the migrations have begun") }
 		idempotencytest.Run(t, c)
 	})
 	r.require(t, false)
