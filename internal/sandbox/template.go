@@ -16,7 +16,11 @@ const userSchemas = `(?!pg_|information_schema$|` + namePrefix + `).*`
 // copyIdleTime is short, because each run has its own admin pool, which stays open until its subtest ends.
 const copyIdleTime = 100 * time.Millisecond
 
-const dropDatabaseSQL = "drop database if exists %s with (force)"
+// dropDatabaseSQL omits "with (force)", which fails for a role other than a superuser while autovacuum is connected.
+const dropDatabaseSQL = "drop database if exists %s"
+
+// disconnectSQL ends the role's sessions in the database $1.
+const disconnectSQL = "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1 and usename = session_user"
 
 // createTemplate creates the database db.Schema, which every run copies. It holds the user's tables, and also the schema
 // db.Schema, because a transaction cannot span two databases.
@@ -33,7 +37,7 @@ func (db *DB) createTemplate(ctx context.Context, t *testing.T) {
 
 	// A database with sessions cannot be copied, and Case.Migrate may have left its tool connected.
 	template.Admin.Close()
-	_, err := db.Admin.Exec(ctx, "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1 and usename = session_user", db.Schema)
+	_, err := db.Admin.Exec(ctx, disconnectSQL, db.Schema)
 	r.Check(err)
 }
 
@@ -54,6 +58,7 @@ func (db *DB) clone(ctx context.Context, t *testing.T, from, name string) *DB {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), db.setupTimeout())
 		defer cancel()
+		_, _ = db.Admin.Exec(ctx, disconnectSQL, name) // the drop reports any session that remains
 		if _, err := db.Admin.Exec(ctx, fmt.Sprintf(dropDatabaseSQL, name)); err != nil {
 			t.Logf("cannot drop the database %s; a later test drops it after one hour: %v", name, err)
 		}
