@@ -68,7 +68,7 @@ func publishByTarget(t *testing.T, p *rabbitmq.Publisher, ms []*consumer.Message
 }
 
 // slowBroker confirms each message after a delay. It speaks just enough AMQP for a publisher, and uses
-// no network, because simulated time stands still while a goroutine reads from a socket.
+// no network, because simulated time does not advance while a goroutine reads from a socket.
 type slowBroker struct {
 	delay    atomic.Int64 // a time.Duration
 	received atomic.Int64
