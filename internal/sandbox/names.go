@@ -33,11 +33,11 @@ func (db *DB) dropAbandoned(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, db.setupTimeout())
 	defer cancel()
 	listSQL := "select nspname from pg_namespace"
-	dropSQL := "drop schema if exists %s cascade"
+	drop := db.dropSchema
 	pattern := "^" + namePrefix + "[0-9a-f]{8}_"
 	if db.Template != "" {
 		listSQL = "select datname from pg_database"
-		dropSQL = dropDatabaseSQL
+		drop = db.dropDatabase
 		pattern += fmt.Sprintf("[a-z2-7]{%d}(_[0-9]+)?$", databaseIDLength)
 	}
 	rows, _ := db.Admin.Query(ctx, `select name from (`+listSQL+`) listed (name)
@@ -45,6 +45,6 @@ where name ~ $1::text and substr(name, $2::int, 8) < $3::text order by name desc
 		pattern, len(namePrefix)+1, fmt.Sprintf("%x", time.Now().Add(-abandonedAge).Unix()))
 	old, _ := pgx.CollectRows(rows, pgx.RowTo[string])
 	for _, name := range old {
-		_, _ = db.Admin.Exec(ctx, fmt.Sprintf(dropSQL, pgx.Identifier{name}.Sanitize()))
+		_ = drop(ctx, name)
 	}
 }

@@ -92,10 +92,14 @@ func (db *DB) drop(t *testing.T) {
 	all = append(all, db.Schema) // last, because the other schemas' triggers depend on it
 	_, err := db.Admin.Exec(ctx, "select pg_terminate_backend(pid) from pg_stat_activity where application_name = any ($1)", all)
 	for _, schema := range all { // separately, to stay within the server's lock table
-		_, failed := db.Admin.Exec(ctx, "drop schema if exists "+schema+" cascade")
-		err = errors.Join(err, failed)
+		err = errors.Join(err, db.dropSchema(ctx, schema))
 	}
 	if err != nil {
 		t.Logf("cannot drop the test schemas; a later test drops them after one hour: %v", err)
 	}
+}
+
+func (db *DB) dropSchema(ctx context.Context, name string) error {
+	_, err := db.Admin.Exec(ctx, "drop schema if exists "+pgx.Identifier{name}.Sanitize()+" cascade")
+	return err
 }

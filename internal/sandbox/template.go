@@ -2,7 +2,6 @@ package sandbox
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 	"testing"
 	"time"
@@ -16,11 +15,8 @@ const userSchemas = `(?!pg_|information_schema$|` + namePrefix + `).*`
 // copyIdleTime is short, because each run has its own admin pool, which stays open until its subtest ends.
 const copyIdleTime = 100 * time.Millisecond
 
-// dropDatabaseSQL omits "with (force)", which fails for a role other than a superuser while autovacuum is connected.
-const dropDatabaseSQL = "drop database if exists %s"
-
-// disconnectSQL ends the role's sessions in the database $1.
-const disconnectSQL = "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1 and usename = session_user"
+// disconnectSQL ends those sessions in the database $1 that the role may end.
+const disconnectSQL = "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1 and pg_has_role(usesysid, 'usage')"
 
 // createTemplate creates the database db.Schema, which every run copies. It holds the user's tables, and also the schema
 // db.Schema, because a transaction cannot span two databases.
@@ -58,8 +54,7 @@ func (db *DB) clone(ctx context.Context, t *testing.T, from, name string) *DB {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), db.setupTimeout())
 		defer cancel()
-		_, _ = db.Admin.Exec(ctx, disconnectSQL, name) // the drop reports any session that remains
-		if _, err := db.Admin.Exec(ctx, fmt.Sprintf(dropDatabaseSQL, name)); err != nil {
+		if err := db.dropDatabase(ctx, name); err != nil {
 			t.Logf("cannot drop the database %s; a later test drops it after one hour: %v", name, err)
 		}
 	})
@@ -71,6 +66,14 @@ func (db *DB) clone(ctx context.Context, t *testing.T, from, name string) *DB {
 			"DATABASE_URL or Case.DatabaseURL must name the server itself, and not a pooler.", copied.name)
 	}
 	return copied
+}
+
+// dropDatabase ends the sessions in a copy, and drops it. It avoids "with (force)", which fails for a role other than
+// a superuser while autovacuum is connected.
+func (db *DB) dropDatabase(ctx context.Context, name string) error {
+	_, _ = db.Admin.Exec(ctx, disconnectSQL, name) // the drop reports any session that remains
+	_, err := db.Admin.Exec(ctx, "drop database if exists "+pgx.Identifier{name}.Sanitize())
+	return err
 }
 
 var (

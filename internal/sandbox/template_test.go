@@ -3,7 +3,6 @@ package sandbox
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -72,18 +71,41 @@ func TestOnlyAbandonedCopiesAreDropped(t *testing.T) {
 		_, err := server.Pool.Exec(t.Context(), "create database "+name+" template template0")
 		require.NoError(t, err)
 		t.Cleanup(func() {
-			_, err := server.Pool.Exec(context.Background(), fmt.Sprintf(dropDatabaseSQL, name))
+			_, err := server.Pool.Exec(context.Background(), "drop database if exists "+name)
 			require.NoError(t, err)
 		})
+		stayConnected(t, name)
 	}
 
 	Open(t, Config{DatabaseURL: pgtest.URL(t), Template: "template0"})
 
 	for name, want := range survives {
-		var exists bool
-		require.NoError(t, server.Pool.QueryRow(t.Context(), "select exists (select from pg_database where datname = $1)", name).Scan(&exists))
-		require.Equal(t, want, exists, name)
+		require.Equal(t, want, databaseExists(t, server, name), name)
 	}
+}
+
+func TestCopyIsDroppedDespiteASession(t *testing.T) {
+	t.Parallel()
+	server := pgtest.New(t)
+	var name string
+	t.Run("kit", func(run *testing.T) {
+		name = Open(run, Config{DatabaseURL: pgtest.URL(t), Template: "template0"}).NewRun(run).Schema
+		stayConnected(t, name)
+	})
+	require.False(t, databaseExists(t, server, name))
+}
+
+// stayConnected keeps a session in a database until t ends.
+func stayConnected(t *testing.T, database string) {
+	conn, err := pgx.Connect(t.Context(), withDatabase(pgtest.URL(t), database))
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close(context.Background()) })
+}
+
+func databaseExists(t *testing.T, server *pgtest.DB, name string) bool {
+	var exists bool
+	require.NoError(t, server.Pool.QueryRow(t.Context(), "select exists (select from pg_database where datname = $1)", name).Scan(&exists))
+	return exists
 }
 
 func TestMigrateMayLeaveItsToolConnected(t *testing.T) {
