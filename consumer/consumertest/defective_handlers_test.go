@@ -395,6 +395,14 @@ end $$`, func(ctx context.Context, tx pgx.Tx, p payment) error {
 		}),
 		[]string{"fault/reordered_across_keys", "WithKey", "to one topic"},
 	},
+	"order of postponed messages": {
+		orderVersions(anyVersionSQL),
+		[]string{"fault/reordered_across_keys", "orders", "version"},
+	},
+	"postponed message that blocks its key": {
+		blockedOrder(),
+		[]string{"fault/reordered_across_keys", "message-1 was set aside", "to one topic"},
+	},
 	"batch of which one message is handled": {
 		func() consumertest.Case {
 			c := plain(ledger, book)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest"
@@ -42,8 +44,24 @@ func TestRaceAcceptsALockedRead(t *testing.T) {
 	race(t, withBusinessID("select balance from accounts for update"))
 }
 
+const tryLockSQL = "select balance from accounts where pg_try_advisory_xact_lock(tableoid::int8)"
+
 func TestRaceAcceptsAHandlerThatDoesNotWaitForItsLock(t *testing.T) {
-	race(t, withBusinessID("select balance from accounts where pg_try_advisory_xact_lock(tableoid::int8)"))
+	race(t, withBusinessID(tryLockSQL))
+}
+
+// Serial runs precede the retry. With a slow Migrate, they take longer than the timeout of the race.
+func TestRetryAfterARaceHasItsOwnTimeout(t *testing.T) {
+	var previous time.Time
+	c := withBusinessID(tryLockSQL)
+	c.State = func(ctx context.Context, pool *pgxpool.Pool) ([]string, error) {
+		deadline, _ := ctx.Deadline()
+		assert.False(t, deadline.Before(previous), "another run has used the time of this one")
+		previous = deadline
+		rows, _ := pool.Query(ctx, "select balance::text from accounts")
+		return pgx.CollectRows(rows, pgx.RowTo[string])
+	}
+	race(t, c)
 }
 
 func TestRaceAcceptsAStaleValueWithoutStrict(t *testing.T) {
@@ -71,6 +89,20 @@ set updated_at = now(), revision = gen_random_uuid(), balance = $2 + `+balanceSQ
 
 func TestRaceAcceptsAnUpsertThatSetsUpdatedAt(t *testing.T) { race(t, upsert("accounts.balance")) }
 
+// The first handler pauses after its read, so the second one finishes first.
+func TestRaceAcceptsTheOutcomeOfTheReverseOrder(t *testing.T) {
+	c := plain(ledger, func(ctx context.Context, tx pgx.Tx, p payment) error {
+		var account string
+		if err := tx.QueryRow(ctx, "select id from accounts").Scan(&account); err != nil {
+			return err
+		}
+		return inbox.ExecOne(ctx, tx, `with credited as (update accounts set balance = balance + $2 where id = $1 returning balance)
+insert into ledger select 'balance ' || balance, $1, $2 from credited`, account, p.Cents)
+	})
+	c.Strict = true
+	race(t, c)
+}
+
 func TestRaceAcceptsAMessageThatNeedsThePreviousOne(t *testing.T) {
 	t.Parallel()
 	for name, tooEarly := range map[string]func(error) error{
@@ -83,14 +115,6 @@ func TestRaceAcceptsAMessageThatNeedsThePreviousOne(t *testing.T) {
 			race(t, c)
 		})
 	}
-}
-
-func TestReorderingAcceptsAPostponedMessage(t *testing.T) {
-	t.Parallel()
-	c := needsAccount(func(err error) error { return consumer.Postpone(time.Minute, time.Hour, err) })
-	c.DatabaseURL = pgtest.URL(t)
-	c.Except = consumertest.AllBut("reordered_across_keys")
-	consumertest.Run(t, c)
 }
 
 // needsAccount returns a strict Case whose second message needs the account that the first one opens.

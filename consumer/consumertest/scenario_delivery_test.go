@@ -1,0 +1,70 @@
+package consumertest_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/consumer/consumertest"
+	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+)
+
+const (
+	anyVersionSQL   = "update orders set version = $1"
+	newerVersionSQL = "update orders set version = greatest(version, $1)"
+	nextVersionSQL  = "update orders set version = $1 where version = $1 - 1"
+)
+
+// orderVersions returns a Case with four versions of an order. The first creates the order, and each other
+// is postponed until updateSQL finds a row.
+func orderVersions(updateSQL string) consumertest.Case {
+	type order struct{ Version int }
+	return consumertest.Case{
+		Setup:    "create table orders (version int)",
+		Messages: consumertest.JSON(order{1}, order{2}, order{3}, order{4}),
+		Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, o order) error {
+			if o.Version == 1 {
+				return inbox.ExecOne(ctx, tx, "insert into orders values (1)")
+			}
+			tag, err := tx.Exec(ctx, updateSQL, o.Version)
+			if err == nil && tag.RowsAffected() == 0 {
+				return consumer.Postpone(time.Minute, time.Hour, pgx.ErrNoRows)
+			}
+			return err
+		}),
+	}
+}
+
+// blockedOrder returns a Case whose messages can arrive in any order, as from several topics, although the worker
+// gives them one key. A postponed version then blocks the first one.
+func blockedOrder() consumertest.Case {
+	c := orderVersions(newerVersionSQL)
+	config := consumer.Config[pgx.Tx]{
+		Handler:   c.Handler,
+		Key:       func(*consumer.Message) []byte { return []byte("order") },
+		KeepOrder: true,
+	}
+	c.Handler = nil
+	c.Worker = func(consumertest.Env) consumer.Config[pgx.Tx] { return config }
+	return c
+}
+
+func TestReorderingAcceptsAPostponedMessage(t *testing.T) {
+	t.Parallel()
+	for name, updateSQL := range map[string]string{
+		"one retry":             newerVersionSQL,
+		"one retry per version": nextVersionSQL,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := orderVersions(updateSQL)
+			c.DatabaseURL = pgtest.URL(t)
+			c.Except = consumertest.AllBut("reordered_across_keys")
+			consumertest.Run(t, c)
+		})
+	}
+}
