@@ -92,6 +92,11 @@ func TestPgBouncerWithPreparedStatements(t *testing.T) {
 	servers.Require(t, err)
 	t.Cleanup(func() { require.NoError(t, bouncer.Close()) })
 	exerciseMode(t, poolOn(t, bouncer.URL(), pgx.QueryExecModeCacheStatement), pgx.QueryExecModeCacheStatement)
+	for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeCacheStatement, pgx.QueryExecModeExec} {
+		t.Run("rules with "+mode.String(), func(t *testing.T) {
+			requireRuleFollowsALock(fixtureOn(t, poolOn(t, bouncer.URL(), mode), inbox.Config{}))
+		})
+	}
 }
 
 // A pooler can give a retry another server than its lease had. A new file for the checkpoints

@@ -1,0 +1,136 @@
+package txguard
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/ackafter/ackafter/consumer"
+)
+
+// maxCached limits the prepared statements per connection, in case handlers inline values in their SQL.
+const maxCached = 100
+
+// cacheKey is the key of cacheOf's result in a connection's CustomData.
+const cacheKey = "ackafter statements"
+
+// cachedStatement is what one connection knows about a statement that could be deferred.
+type cachedStatement struct {
+	name        string
+	hasRowCheck bool // its SQL comes from withRowCheck
+	state       statementState
+}
+
+type statementState int
+
+const (
+	statementUsable   statementState = iota
+	statementUntried                 // the server may reject its row check
+	statementStale                   // it failed, perhaps because a migration changed its types
+	statementUnusable                // the server has rejected its row check, or its SQL is the name of a prepared statement
+)
+
+// cacheOf returns the statements of conn by their SQL.
+func cacheOf(conn *pgx.Conn) map[string]*cachedStatement {
+	data := conn.PgConn().CustomData()
+	cache, ok := data[cacheKey].(map[string]*cachedStatement)
+	if !ok {
+		cache = map[string]*cachedStatement{}
+		data[cacheKey] = cache
+	}
+	return cache
+}
+
+// prepareCached prepares sql, or returns nil if it cannot be deferred.
+func prepareCached(ctx context.Context, conn *pgx.Conn, sql string, hasRowCheck bool) (_ *pgconn.StatementDescription, err error) {
+	if !strings.ContainsAny(sql, " \t\r\n(") { // a statement name, which the server may not know behind PgBouncer
+		return nil, nil
+	}
+	cache := cacheOf(conn)
+	k := cache[sql]
+	if k == nil {
+		if len(cache) >= maxCached {
+			return nil, nil
+		}
+		k, err = newCachedStatement(ctx, conn, sql, hasRowCheck)
+		if err != nil {
+			return nil, err
+		}
+		cache[sql] = k
+	}
+	return k.prepare(ctx, conn, sql)
+}
+
+const isPreparedNameSQL = "select exists (select from pg_catalog.pg_prepared_statements where name = $1)"
+
+func newCachedStatement(ctx context.Context, conn *pgx.Conn, sql string, hasRowCheck bool) (*cachedStatement, error) {
+	digest := sha256.Sum256([]byte(sql))
+	name := "ackafter_" + hex.EncodeToString(digest[:24]) // if named sql, pgx would also use it for tx.Exec
+	if hasRowCheck {
+		return &cachedStatement{name: name, hasRowCheck: true, state: statementUntried}, nil
+	}
+	var isName bool
+	if err := conn.QueryRow(ctx, isPreparedNameSQL, sql).Scan(&isName); err != nil {
+		return nil, err
+	}
+	if isName {
+		return &cachedStatement{state: statementUnusable}, nil
+	}
+	return &cachedStatement{name: name, state: statementUsable}, nil
+}
+
+// prepare returns nil if k is unusable. Otherwise it always calls conn.Prepare, which is free for a known
+// statement, because the pool may have called DeallocateAll.
+func (k *cachedStatement) prepare(ctx context.Context, conn *pgx.Conn, sql string) (*pgconn.StatementDescription, error) {
+	switch k.state {
+	case statementUnusable:
+		return nil, nil
+	case statementUntried:
+		return k.prepareInSavepoint(ctx, conn, sql)
+	case statementStale:
+		if err := conn.Deallocate(ctx, k.name); err != nil {
+			return nil, err
+		}
+		k.state = statementUsable
+	}
+	description, err := conn.Prepare(ctx, k.name, sql)
+	if err != nil {
+		return nil, k.recordFailure(err)
+	}
+	return description, nil
+}
+
+// prepareInSavepoint keeps the handler's work if the server rejects the row check, and then returns nil.
+func (k *cachedStatement) prepareInSavepoint(ctx context.Context, conn *pgx.Conn, sql string) (*pgconn.StatementDescription, error) {
+	if _, err := conn.Exec(ctx, "savepoint ackafter_prepare"); err != nil {
+		return nil, err
+	}
+	description, err := conn.Prepare(ctx, k.name, sql)
+	if mayRejectRowCheck(err) {
+		k.state = statementUnusable
+		_, err = conn.Exec(ctx, "rollback to ackafter_prepare; release ackafter_prepare")
+		return nil, err
+	}
+	if err != nil { // such as a lock timeout, which says nothing about the row check
+		return nil, err
+	}
+	k.state = statementUsable
+	_, err = conn.Exec(ctx, "release ackafter_prepare")
+	return description, err
+}
+
+// recordFailure returns the error of the attempt in which k has failed with err. A migration can add a rule after the
+// server has accepted a row check. That fails once on every connection, so it must not use up a message's attempts.
+func (k *cachedStatement) recordFailure(err error) error {
+	if k.hasRowCheck && mayRejectRowCheck(err) {
+		k.state = statementUnusable
+		return fmt.Errorf("%w: %w", consumer.ErrContention, err)
+	}
+	k.state = statementStale
+	return err
+}
