@@ -31,6 +31,7 @@ func runChild(t *testing.T, c Case, address string) {
 	c.DatabaseURL = parent.config.DatabaseURL
 	c.Timeout = parent.config.Timeout
 	fx := &fixture{Case: c, db: &sandbox.DB{Config: c.sandboxConfig(), Schema: parent.config.InboxSchema, Path: parent.config.Path}}
+	fx.batches = parent.config.Batches
 	var ms []*consumer.Message
 	for i, m := range parent.config.Messages {
 		m.Raw = c.Messages[i].Raw
@@ -38,7 +39,7 @@ func runChild(t *testing.T, c Case, address string) {
 	}
 	source := newSource(ms...)
 	source.onPoint = parent.at
-	r := &run{fx.db.OpenRun(t, parent.config.RunSchema), fx}
+	r := fx.runIn(fx.db.OpenRun(t, parent.config.RunSchema))
 	r.StartTimeout()
 	r.process(workerOptions{source: source, hooks: parent.hooks()})
 	t.Fatalf("the worker did not reach the crash point: %s", parent.config.Point)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -184,11 +185,39 @@ var wrong = map[string]wrongHandler{
 	},
 	"lost update behind a business ID": {
 		withBusinessID("select balance from accounts"),
-		[]string{"fault/two_messages_at_once", "when message-2 was handled", `list "accounts.balance" in Case.Ignore`, "to one topic"},
+		[]string{"fault/two_messages_at_once", "when message-2 was handled", "to one topic"},
 	},
 	"lost update beside updated_at": {
 		upsert("coalesce((select balance from accounts where id = $1), 0)"),
 		[]string{"fault/two_messages_at_once", "id  balance\n"},
+	},
+	"soft delete without a lock": {
+		lastCard(""),
+		[]string{"fault/two_messages_at_once", "deleted_at", "<not null>"},
+	},
+	"completion without a lock": {
+		lastParcel(""),
+		[]string{"fault/two_messages_at_once", "completed_at"},
+	},
+	"time lost in a retry": {
+		lostTime(),
+		[]string{"fault/handler_error", "paid_at"},
+	},
+	"running balance without a lock": {
+		withTenWorkers(runningBalance(""), 4),
+		[]string{"fault/two_messages_at_once", "balance_after"},
+	},
+	"variable that workers share": {
+		sharedVariable(),
+		[]string{"fault/two_messages_at_once", "Config.Workers"},
+	},
+	"sum that outlives a batch": {
+		leakingBatch(),
+		[]string{"fault/sql_error", "+  a   4"},
+	},
+	"order in batches": {
+		withTenWorkers(orderVersions(anyVersionSQL), 4),
+		[]string{"fault/reordered_across_keys", "version"},
 	},
 	"write inside a step": {
 		handler(ledger, func(e consumertest.Env) handleFunc {
@@ -483,6 +512,9 @@ func TestDefectiveHandlersAreReported(t *testing.T) {
 			require.Error(t, err, "the handler passes")
 			for _, want := range w.want {
 				require.Contains(t, string(output), want)
+			}
+			if slices.Contains(w.want, "fault/two_messages_at_once") {
+				require.NotContains(t, string(output), "Case.Ignore", "that would hide the race")
 			}
 			if name != "hangs" {
 				require.Contains(t, string(output), "go test -count=1 -run '^TestWrong$")

@@ -74,6 +74,7 @@ type childConfig struct {
 	Path                                []string
 	Timeout                             time.Duration
 	Messages                            []consumer.Message // without Raw, which the child takes from Case.Messages
+	Batches                             bool
 	Point                               crashPoint
 	Index                               int // of the message to stop at
 }
@@ -126,6 +127,7 @@ func (r *run) startChild(parent net.Addr, output io.Writer) *exec.Cmd {
 // directChild waits for the child to reach Run and connect, and then for it to reach the crash point.
 func (r *run) directChild(listener *net.TCPListener, at crashPoint, index int) (acknowledged []int, err error) {
 	config := childConfig{DatabaseURL: r.DB.DatabaseURL, InboxSchema: r.DB.Schema, RunSchema: r.Schema, Path: r.DB.Path, Timeout: r.DB.Timeout, Point: at, Index: index}
+	config.Batches = r.fixture.batches
 	for _, m := range r.fixture.Messages {
 		sent := *m
 		sent.Raw = nil

@@ -95,7 +95,7 @@ func (r *run) requireNoStrayWrites() {
 
 func (r *run) requireBaseline(advice string) {
 	r.requireNoStrayWrites()
-	if diff := tables.Diff(r.fixture.baseline, r.snapshot(), r.DB.Ignored); diff != "" {
+	if diff := r.DB.Diff(r.fixture.baseline, r.snapshot(), r.DB.Ignored); diff != "" {
 		r.T.Fatalf("The result differs from that of a single request (- missing, + extra):\n\n%s\n%s", diff, advice+checks.RuleHandler.Link())
 	}
 }

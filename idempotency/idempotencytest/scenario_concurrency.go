@@ -1,12 +1,14 @@
 package idempotencytest
 
 import (
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ackafter/ackafter/internal/sandbox"
 	"github.com/ackafter/ackafter/internal/sandbox/checks"
@@ -44,20 +46,24 @@ func (fx *fixture) pauses() (after []int) {
 func twoRequestsAtOnce(t *testing.T, fx *fixture, pauses []int) {
 	inOrder := func() tables.Schema { return fx.newRun(t).serveInTurn(fx.Request(), withOtherKey(fx.Request())) }
 	serial := inOrder()
+	ignored := maps.Clone(fx.db.Ignored)
 	for _, n := range pauses {
 		result, succeeded := fx.newRun(t).interleave(n)
 		if !succeeded {
 			continue // a correct handler may reject the loser of a race
 		}
-		diff := tables.Diff(serial, result, fx.db.Ignored)
+		if fx.Strict && fx.db.Diff(serial, result, ignored) != "" {
+			fx.rerunAndIgnoreVariations(t, serial, ignored)
+		}
+		diff := fx.db.Diff(serial, result, ignored)
 		if diff == "" {
 			continue
 		}
 		reversed := fx.newRun(t).serveInTurn(withOtherKey(fx.Request()), fx.Request())
-		if tables.Diff(reversed, result, fx.db.Ignored) == "" {
+		if fx.db.Diff(reversed, result, ignored) == "" {
 			continue
 		}
-		if unstable := tables.Diff(serial, inOrder(), fx.db.Ignored); unstable != "" {
+		if unstable := fx.db.Diff(serial, inOrder(), ignored); unstable != "" {
 			t.Logf("races cannot be detected, because the result of two requests varies. List these columns in Case.Ignore:\n\n%s", unstable)
 			return
 		}
@@ -65,6 +71,15 @@ func twoRequestsAtOnce(t *testing.T, fx *fixture, pauses []int) {
 			"The result differs from serving them one at a time (- missing, + extra):\n\n%s\n"+
 			"The handler writes based on a stale read. Use a single statement, or lock the rows first with select … for update.%s",
 			strings.Join(fx.statements[:n], "\n    "), diff, checks.RuleHandler.Link())
+	}
+}
+
+// rerunAndIgnoreVariations repeats the run that gave serial, and adds the columns that differ harmlessly to ignored.
+// The second request can write a time that a single one does not, such as completed_at.
+func (fx *fixture) rerunAndIgnoreVariations(t *testing.T, serial tables.Schema, ignored tables.Ignored) {
+	again := fx.runIn(fx.db.NewSecondRun(t, time.Now())).serveInTurn(fx.Request(), withOtherKey(fx.Request()))
+	for _, d := range tables.Differences(serial, again, ignored) {
+		ignored[d.Column.Name] = d.Harmless(fx.first.From, time.Now())
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,6 +29,8 @@ type attempt struct {
 }
 
 const deposit = `update accounts set balance = balance + 10`
+
+const completeAtSecondDeposit = deposit + `, completed_at = case when $1 > 0 then now() end`
 
 func (a attempt) readThenWrite(ctx context.Context, read, write string) error {
 	var balance int
@@ -60,6 +63,7 @@ func (a attempt) charge(ctx context.Context, scope steps.Scope, options ...steps
 }
 
 // subtleHandlers has defective handlers, and similar ones that are correct and have no report.
+// The prefix "strict_" sets Case.Strict.
 var subtleHandlers = map[string]struct {
 	scenario, report string
 	handle           func(context.Context, attempt) error
@@ -72,6 +76,18 @@ var subtleHandlers = map[string]struct {
 	}},
 	"optimistic_lock": {"two_requests_at_once", "", func(ctx context.Context, a attempt) error {
 		return a.readThenWrite(ctx, `select balance from accounts`, deposit+` where balance = $1`)
+	}},
+	"strict_completion": {"two_requests_at_once", "completed_at.*stale read", func(ctx context.Context, a attempt) error {
+		return a.readThenWrite(ctx, `select balance from accounts`, completeAtSecondDeposit)
+	}},
+	"strict_locked_completion": {"two_requests_at_once", "", func(ctx context.Context, a attempt) error {
+		return a.readThenWrite(ctx, `select balance from accounts for update`, completeAtSecondDeposit)
+	}},
+	"completion": {"two_requests_at_once", "", func(ctx context.Context, a attempt) error {
+		return a.readThenWrite(ctx, `select balance from accounts`, completeAtSecondDeposit)
+	}},
+	"strict_updated_at": {"two_requests_at_once", "", func(ctx context.Context, a attempt) error {
+		return a.readThenWrite(ctx, `select balance from accounts`, deposit+`, updated_at = case when $1 > 0 then now() end`)
 	}},
 	"late_tx": {"late_goroutine", "returns before its goroutine.*update accounts", func(ctx context.Context, a attempt) error {
 		return later(ctx, func(ctx context.Context) { _, _ = a.tx.Exec(ctx, deposit) })
@@ -99,9 +115,11 @@ var subtleHandlers = map[string]struct {
 	}},
 }
 
-func runSubtleCase(t *testing.T, handle func(context.Context, attempt) error) {
+func runSubtleCase(t *testing.T, name string) {
+	handle := subtleHandlers[name].handle
 	c := payCase
-	c.Setup += `; create table accounts (balance int not null); insert into accounts values (0)`
+	c.Strict = strings.HasPrefix(name, "strict_")
+	c.Setup += `; create table accounts (balance int not null, completed_at timestamptz, updated_at timestamptz); insert into accounts values (0)`
 	c.Handler = func(e idempotencytest.Env) http.Handler {
 		store, err := steps.New(e.Pool, steps.Config{})
 		require.NoError(t, err)
@@ -118,7 +136,7 @@ func runSubtleCase(t *testing.T, handle func(context.Context, attempt) error) {
 
 func TestSubtleDefectsAreReported(t *testing.T) {
 	if name := os.Getenv("ACKAFTER_TEST_DEFECT"); name != "" {
-		runSubtleCase(t, subtleHandlers[name].handle)
+		runSubtleCase(t, name)
 		return
 	}
 	t.Parallel()

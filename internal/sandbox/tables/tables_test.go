@@ -92,3 +92,23 @@ func TestDifferenceHasTheValuesOfOneRow(t *testing.T) {
 	b := schema([]string{"1", "9 paid"}, []string{"2", "4 shipped"})
 	require.Equal(t, []Difference{{Column: Column{Name: "t.n"}, A: "3 paid", B: "9 paid"}}, Differences(a, b, nil))
 }
+
+func TestDiffWithNullsSkipsTheTimeOfTheLatestChange(t *testing.T) {
+	t.Parallel()
+	for column, compared := range map[string]bool{
+		"users.deleted_at":         true,
+		"updates.completed_at":     true,
+		"shop.last_orders.paid_at": true,
+		"users.updated_at":         false,
+		"users.UpdatedAt":          false,
+		"shop.users.date_modified": false,
+		"users.last_login":         false,
+	} {
+		with := func(value string) Schema {
+			return Schema{{Name: "t", Columns: []Column{{Name: column}}, Rows: [][]string{{value}}}}
+		}
+		ignored := Ignored{column: true}
+		require.Empty(t, DiffWithNulls(with("10:00"), with("10:01"), ignored, nil), column)
+		require.Equal(t, compared, DiffWithNulls(with("10:00"), with(Null), ignored, nil) != "", column)
+	}
+}

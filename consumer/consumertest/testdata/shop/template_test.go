@@ -44,7 +44,7 @@ func bookWithLedger(ctx context.Context, tx pgx.Tx, p Payment) error {
 func TestBookOnTheRealSchema(t *testing.T) {
 	consumertest.Run(t, consumertest.Case{
 		Template: "template0",
-		Migrate:  migrate, // gives pool to your migration tool; pool.Config().ConnString() works only with Template
+		Migrate:  migrate,
 		Setup:    `insert into billing.accounts values ('a', 0)`,
 		Handler:  consumer.JSON(bookWithLedger),
 		Messages: consumertest.JSON(Payment{"a", 10}, Payment{"a", 5}),
