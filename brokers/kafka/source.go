@@ -63,7 +63,8 @@ func (s *Source) System() string { return "kafka" }
 
 // Health returns nil while the source is a member of the group and each of its partitions is idle,
 // paused or making progress. Otherwise the error describes the problem and when it began. A group member
-// that uses another client library is also reported, if it is recognized and Config.MixedGroup is not set.
+// that reads one of its topics with another client library is also reported, if it is recognized and
+// Config.MixedGroup is not set. So is a topic that the group's leader has assigned to no member.
 func (s *Source) Health() error {
 	if s.tracker == nil {
 		return errZero

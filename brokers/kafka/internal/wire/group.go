@@ -40,25 +40,39 @@ func (c *Client) Send(ctx context.Context, broker int32, req protocol.Message, h
 // Member identifies the process behind a group member.
 type Member struct{ ClientID, Host string }
 
-// NewProtocolMember returns one member of a group that uses the protocol of Kafka 4 (KIP-848).
+// NewProtocolMember is a member of a group that uses the protocol of Kafka 4 (KIP-848).
+type NewProtocolMember struct {
+	Member
+	Topics  []string // nil if it subscribes to a pattern
+	Classic bool     // it is known to have joined with the classic protocol, as this package does
+}
+
+// NewProtocolMembers returns the members of a group that uses the new protocol.
 // DescribeGroups shows such a group as empty. It returns nil for a classic or empty group.
-func (c *Client) NewProtocolMember(ctx context.Context, coordinator int32, group string) (*Member, error) {
+func (c *Client) NewProtocolMembers(ctx context.Context, coordinator int32, group string) ([]NewProtocolMember, error) {
 	var resp kmsg.ConsumerGroupDescribeResponse
 	err := c.onBroker(ctx, coordinator, kmsg.ConsumerGroupDescribe, 0, func(c conn) error {
-		if c.maxVersion(kmsg.ConsumerGroupDescribe) < 0 {
+		version := min(c.maxVersion(kmsg.ConsumerGroupDescribe), 1)
+		if version < 0 {
 			return nil
 		}
-		return c.do(&kmsg.ConsumerGroupDescribeRequest{Groups: []string{group}}, &resp)
+		return c.do(&kmsg.ConsumerGroupDescribeRequest{Version: version, Groups: []string{group}}, &resp)
 	})
 	if err != nil {
 		return nil, err
 	}
+	const classicType = 0
+	var members []NewProtocolMember
 	for _, g := range resp.Groups {
-		if g.ErrorCode == 0 && len(g.Members) > 0 {
-			return &Member{g.Members[0].ClientID, g.Members[0].ClientHost}, nil
+		for _, m := range g.Members {
+			member := NewProtocolMember{Member: Member{m.ClientID, m.ClientHost}, Classic: m.MemberType == classicType}
+			if m.SubscribedTopicRegex == nil || *m.SubscribedTopicRegex == "" {
+				member.Topics = m.SubscribedTopics
+			}
+			members = append(members, member)
 		}
 	}
-	return nil, nil
+	return members, nil
 }
 
 // Subscription is the list of topics that a member sends when it joins a group.
