@@ -27,6 +27,12 @@ func connect(c Config) *client {
 	return cl
 }
 
+// connectProducer returns a client that joins no group, and whose errors therefore name none.
+func connectProducer(c Config) *client {
+	c.Group = ""
+	return connect(c.withDefaults())
+}
+
 // maxFetchBytes limits a fetch response, unless the limit of a single partition is higher.
 const maxFetchBytes = 16 << 20
 
