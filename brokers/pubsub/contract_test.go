@@ -2,8 +2,6 @@ package pubsub
 
 import (
 	"context"
-	"net/http"
-	"net/http/httptest"
 	"path"
 	"slices"
 	"strings"
@@ -18,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
@@ -150,38 +149,19 @@ func TestWorkerProcess(t *testing.T) { leasetest.Worker(t, openSource) }
 func TestOneEffectAfterFaults(t *testing.T) {
 	t.Parallel()
 	leasetest.Run(t, openSource, func(t *testing.T) leasetest.Broker {
-		address, official := server(t)
+		address, _ := server(t)
+		relay := startRelay(t, address)
 		client := newClient(t, address)
 		dead := newTopic(t, client, &pubsubpb.Subscription{})
 		// The recommended limit. After a kill, the emulator counts attempts that reach no live worker.
 		id := newTopic(t, client, deadLetterTo(client, dead, 100))
 		return leasetest.Broker{
-			Address: address, Topic: id, DeadTopic: dead, Publisher: newPublisher(t, client), Lease: ackDeadline,
-			Redrive: func(n int) { redrive(t, client, dead, id, n) },
-			AfterKill: func() {
-				if official {
-					endStreams(t, client, id)
-				}
-			},
+			Address: relay.address, Topic: id, DeadTopic: dead, Publisher: newPublisher(t, client), Lease: ackDeadline,
+			Redrive:      func(n int) { redrive(t, client, dead, id, n) },
+			AfterKill:    func() { poll.Equal(t, "the open calls", 0, relay.calls.Load) },
 			RequireEmpty: func() { requireEmpty(t, client, id); requireEmpty(t, client, dead) },
 		}
 	})
-}
-
-// endStreams ends the streaming pulls of a subscription, by making it a push subscription for a moment.
-// The emulator keeps leasing messages to the streams of a killed worker, so a live worker would wait
-// for an unbounded number of leases.
-func endStreams(t *testing.T, client *gpubsub.Client, id string) {
-	rejecting := httptest.NewServer(http.NotFoundHandler())
-	defer rejecting.Close()
-	setEndpoint := func(url string) {
-		require.NoError(t, client.SubscriptionAdminClient.ModifyPushConfig(t.Context(), &pubsubpb.ModifyPushConfigRequest{
-			Subscription: fullName(client, "subscriptions", id), PushConfig: &pubsubpb.PushConfig{PushEndpoint: url},
-		}))
-	}
-	setEndpoint(rejecting.URL)
-	time.Sleep(time.Second) // each stream checks every 50 ms, and no client is left to see it end
-	setEndpoint("")
 }
 
 func redrive(t *testing.T, client *gpubsub.Client, from, to string, n int) {
