@@ -28,6 +28,8 @@ func TestStoredRowsKeepTheirMeaning(t *testing.T) {
 		{stored("m1", "waiting", "no order", 0), recovery.Postponed, recovery.NothingMissing, "no order"},
 		{stored("m1", "waiting", "waiting for a dependency: down", 2), recovery.Dependency, recovery.NothingMissing, "down"},
 		{stored("m1", "waiting", "postponed, and now waiting for a dependency: down", 0), recovery.PostponedDependency, recovery.NothingMissing, "down"},
+		{stored("m1", "waiting", "consumer.TooEarly: no order", 0), recovery.Early, recovery.NothingMissing, "no order"},
+		{stored("m1", "failed", "consumer.TooEarly: no order", 0), recovery.NoWait, recovery.NothingMissing, "consumer.TooEarly: no order"},
 		{stored("restored", "failed", "waiting for a dependency: down", 0), recovery.Dependency, recovery.NothingMissing, "down"},
 		{stored("m1", "failed", "waiting for a dependency: down", 3), recovery.NoWait, recovery.NothingMissing, "waiting for a dependency: down"},
 		{stored("m1", "failed", "500; "+found, 3), recovery.NoWait, recovery.NothingMissing, "500; " + found},
@@ -46,11 +48,11 @@ func TestStoredRowsKeepTheirMeaning(t *testing.T) {
 }
 
 func FuzzNoErrorTextPassesForAMarker(f *testing.F) {
-	for _, text := range []string{"", "no order", recovery.DependencyPrefix, recovery.PostponedDependencyPrefix + "x", recovery.MarkIDFound("x")} {
+	for _, text := range []string{"", "no order", recovery.EarlyPrefix, recovery.DependencyPrefix, recovery.PostponedDependencyPrefix + "x", recovery.MarkIDFound("x")} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, wait := range []recovery.Wait{recovery.NoWait, recovery.Postponed, recovery.Dependency, recovery.PostponedDependency} {
+		for _, wait := range []recovery.Wait{recovery.NoWait, recovery.Postponed, recovery.Dependency, recovery.PostponedDependency, recovery.Early} {
 			row := recovery.Stored{ID: recovery.GeneratedIDPrefix + "1", Reason: "waiting", Attempts: 1}
 			if wait == recovery.NoWait {
 				row.Reason = "failed"

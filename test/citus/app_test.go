@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -107,5 +108,39 @@ func TestEachSubscriberHasItsOwnPeriod(t *testing.T) {
 		require.Equal(t, 20, f.Processed(t))
 		require.Zero(t, f.Int(t, "select count(*) from %s.processed_messages where subscriber_id = 'short'"))
 		require.Equal(t, 1, f.Int(t, "select count(*) from %s.retention where deleted_before is not null"))
+	})
+}
+
+// An update overtakes the creation that it needs.
+func TestEarlyMessageLetsAnotherTopicPass(t *testing.T) {
+	inBothLayouts(t, func(t *testing.T, f fixture) {
+		app, err := ackafter.Open(t.Context(), ackafter.Config{DatabaseURL: os.Getenv("CITUS_URL"), Schema: f.Schema, Keep: time.Hour, Logger: quiet})
+		require.NoError(t, err)
+		defer app.Close()
+		var created atomic.Bool
+		app.Consume(ackafter.Consumer{
+			Name: subscriber, Source: app.Local(""),
+			Handler: consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+				if m.Topic == "updated" && !created.Load() {
+					return consumer.TooEarly(time.Hour, 24*time.Hour, pgx.ErrNoRows)
+				}
+				created.Store(true)
+				return f.book(ctx, tx, m.ID)
+			}),
+		})
+		var running sync.WaitGroup
+		defer running.Wait()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		running.Go(func() { assert.NoError(t, app.Run(ctx)) })
+		for i, topic := range []string{"updated", "created"} {
+			require.NoError(t, pgx.BeginFunc(ctx, app.Pool(), func(tx pgx.Tx) error {
+				return outbox.Write(ctx, tx, outbox.Event{ID: fmt.Sprint(i), Topic: topic, Key: "k"})
+			}))
+			f.await(t, i+1, "%s.failed_messages")
+		}
+		f.MustExec(t, "update %s.failed_messages set next_attempt_at = now() where topic = 'updated'")
+		f.await(t, 2, "%s.ledger")
+		f.await(t, 0, "%s.failed_messages")
 	})
 }

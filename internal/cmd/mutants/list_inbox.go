@@ -66,7 +66,7 @@ var inboxMutants = []mutant{
 	{"inbox: batch overtakes a mismatch", "inbox/session_keys.go",
 		"verdict == consumer.Duplicate", "verdict != 0", "./inbox", "MismatchBlocksItsBatch"},
 	{"inbox: retry leaves its row", "inbox/retry.go",
-		"s.removeLeased(ctx, ms[0], position)", "0, error(nil)", "./inbox", "SetAsideIsRetried"},
+		"s.removeLeased(ctx, b, ms[0], position)", "0, error(nil)", "./inbox", "SetAsideIsRetried"},
 	{"inbox: partial commit after an ignored client error", "internal/postgres/txguard/guard.go",
 		"case g.aborted != nil:", "case false:", "./internal/postgres/txguard", "Misuse"},
 	{"inbox: partial commit after a statement dropped by database/sql", "internal/postgres/sqltx/sqltx.go",
