@@ -65,7 +65,7 @@ type messageView struct {
 	Body, Original bodyView
 	Draft          *draft
 	StepsWarning   string
-	Blocker        *operator.BlockedKey
+	Place          operator.Place
 	Outcome        *outcome // nil unless the page follows a retry
 }
 
@@ -93,7 +93,7 @@ func (h *Handler) message(w http.ResponseWriter, r *http.Request) error {
 		data.StepsWarning = operator.StepsWarning(r.Context(), h.store, operator.Only(m))
 	}
 	if record.State == failures.StateSetAside {
-		data.Blocker, err = operator.BlockedKeyOf(r.Context(), h.pool, h.cfg.Schema, record.Message)
+		data.Place, err = operator.PlaceOf(r.Context(), h.pool, h.cfg.Schema, record.Message)
 		if err != nil {
 			return err
 		}
@@ -104,7 +104,7 @@ func (h *Handler) message(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		o := watch.outcomeOf(record, data.Blocker)
+		o := watch.outcomeOf(record, data.Place)
 		data.Outcome = &o
 		p.Interval = watch.refreshInterval(o)
 		p.Level = level{Name: o.Title}

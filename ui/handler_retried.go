@@ -46,7 +46,7 @@ func (h *Handler) retried(w http.ResponseWriter, r *http.Request, f failures.Fil
 	if err != nil {
 		return err
 	}
-	keys, err := operator.BlockedKeys(r.Context(), h.pool, h.cfg.Schema, messagesBehind(records))
+	places, err := operator.Places(r.Context(), h.pool, h.cfg.Schema, messagesBehind(records))
 	if err != nil {
 		return err
 	}
@@ -57,9 +57,9 @@ func (h *Handler) retried(w http.ResponseWriter, r *http.Request, f failures.Fil
 	rows := make([]retriedRow, len(records))
 	outcomes := make([]outcome, len(records))
 	for i, record := range records {
-		key := keys[f.Messages[i]]
-		outcomes[i] = watch.outcomeOf(record, key)
-		rows[i] = retriedRow{Match: f.Messages[i], Outcome: outcomes[i], Advice: key.TopicAdvice()}
+		place := places[f.Messages[i]]
+		outcomes[i] = watch.outcomeOf(record, place)
+		rows[i] = retriedRow{Match: f.Messages[i], Outcome: outcomes[i], Advice: place.TopicAdvice}
 		if record.State == failures.StateSetAside {
 			rows[i].Error = record.Message.Error
 		}

@@ -86,12 +86,12 @@ func wasDiscarded(r failures.Record) bool {
 	return latest.Kind == "discard" && !latest.At.Before(r.FirstSeen)
 }
 
-// outcomeOf returns the outcome of r. key is nil unless the key of r is blocked.
-func (w retryWatch) outcomeOf(r failures.Record, key *operator.BlockedKey) outcome {
+// outcomeOf returns the outcome of r.
+func (w retryWatch) outcomeOf(r failures.Record, place operator.Place) outcome {
 	_, isEvent := status.Destination(r.Subscriber)
 	switch {
-	case key.Waits():
-		return outcome{Title: "Blocked", Text: "The message is " + key.WaitText() + ".", Tone: "warning"}
+	case place.Behind != nil:
+		return outcome{Title: "Blocked", Text: "The message is " + place.Behind.WaitText() + ".", Tone: "warning"}
 	case r.State == failures.StateSetAside:
 		return w.outcomeOfSetAside(r.Message)
 	case wasDiscarded(r):

@@ -7,39 +7,40 @@ import (
 	"github.com/ackafter/ackafter/internal/operator"
 )
 
-// blockedKey returns what blocks the key of m, or nil. That only explains the result of a command, so an error
-// is a warning.
-func blockedKey(ctx context.Context, c *invocation, m *failures.Message) *operator.BlockedKey {
-	key, err := operator.BlockedKeyOf(ctx, c.pool, c.schema, m)
+// placeOf returns the place of m in its key. That only explains the result of a command, so an error is a warning.
+func placeOf(ctx context.Context, c *invocation, m *failures.Message) operator.Place {
+	place, err := operator.PlaceOf(ctx, c.pool, c.schema, m)
 	if err != nil {
 		c.warn("Warning: cannot check whether the message is blocked: " + err.Error())
 	}
-	return key
+	return place
 }
 
 // blockerID returns the value of the JSON field blocked_by.
-func blockerID(key *operator.BlockedKey) string {
-	if !key.Waits() {
+func blockerID(place operator.Place) string {
+	if place.Behind == nil {
 		return ""
 	}
-	return key.ID
+	return place.Behind.ID
 }
 
-// printTopicAdvice prints the advice for keys, if any has one. It is the same for all.
-func printTopicAdvice(t *printer, keys ...*operator.BlockedKey) {
-	for _, key := range keys {
-		if advice := key.TopicAdvice(); advice != "" {
-			t.row(advice)
+// printTopicAdvice prints the advice for places, if any has one. It is the same for all.
+func printTopicAdvice(t *printer, places ...operator.Place) {
+	for _, place := range places {
+		if place.TopicAdvice != "" {
+			t.row()
+			t.row(place.TopicAdvice)
 			return
 		}
 	}
 }
 
-// printBlockedKey adds a row to the details of a message, unless key is nil.
-func printBlockedKey(t *printer, key *operator.BlockedKey) {
-	if key.Waits() {
-		t.row("", "Blocked by", key.Name())
-	} else if key != nil {
-		t.row("", "Blocked messages", key.Blocked.String())
+// printPlace adds a row to the details of a message that is blocked, or that blocks others.
+func printPlace(t *printer, place operator.Place) {
+	if place.Behind != nil {
+		t.row("", "Blocked by", place.Behind.Name())
+	}
+	if place.Blocks.N > 0 {
+		t.row("", "Blocked messages", place.Blocks.String())
 	}
 }

@@ -121,11 +121,11 @@ func showMessage(ctx context.Context, c *invocation) error {
 			if i > 0 {
 				t.row()
 			}
-			var key *operator.BlockedKey
+			var place operator.Place
 			if r.State == failures.StateSetAside {
-				key = blockedKey(ctx, c, r.Message)
+				place = placeOf(ctx, c, r.Message)
 			}
-			printRecord(t, r, key)
+			printRecord(t, r, place)
 		}
 	})
 }
@@ -165,11 +165,10 @@ func isTerminal(w io.Writer) bool {
 	return err != nil || info.Mode()&os.ModeCharDevice != 0
 }
 
-func printRecord(t *printer, r failures.Record, key *operator.BlockedKey) {
+func printRecord(t *printer, r failures.Record, place operator.Place) {
 	if r.State == failures.StateSetAside {
 		t.linef("%s: set aside, %s", r.ID, operator.Next(r.Message.Summary))
 		t.row(operator.AdviceFor(r.Message.Summary))
-		printTopicAdvice(t, key)
 		if warning := operator.RetryWarning(r.ID); warning != "" {
 			t.row(warning)
 		}
@@ -179,7 +178,7 @@ func printRecord(t *printer, r failures.Record, key *operator.BlockedKey) {
 	if decision := operator.TickDecision(r); decision != "" {
 		t.row(decision)
 	}
-	printBlockedKey(t, key)
+	printPlace(t, place)
 	for _, fact := range operator.Facts(r) {
 		t.row("", fact.Name, fact.Value)
 	}
@@ -188,6 +187,7 @@ func printRecord(t *printer, r failures.Record, key *operator.BlockedKey) {
 			t.row("", "Header", string(h.Key)+": "+string(h.Value))
 		}
 		t.section("Error", m.Error)
+		printTopicAdvice(t, place)
 		if r.Stack != "" {
 			t.section("Stack trace", r.Stack)
 		}

@@ -35,7 +35,7 @@ type idResult struct {
 	BlockedBy  string `json:"blocked_by,omitempty"`
 	Error      string `json:"error,omitempty"`
 	err        error
-	key        *operator.BlockedKey // nil unless the message's key is blocked
+	place      operator.Place
 }
 
 // retryEach retries each ID operand once, whatever has happened to the earlier ones.
@@ -51,8 +51,8 @@ func retryEach(ctx context.Context, c *invocation, subscriber string, yes bool) 
 		r := newIDResult(id, m, err)
 		if r.Queued {
 			all.Messages++
-			r.key = blockedKey(ctx, c, m)
-			r.BlockedBy = blockerID(r.key)
+			r.place = placeOf(ctx, c, m)
+			r.BlockedBy = blockerID(r.place)
 		}
 		all.Results = append(all.Results, r)
 	}
@@ -83,24 +83,24 @@ func newIDResult(id string, m *failures.Message, err error) idResult {
 func (all retryEachResult) describe(t *printer) {
 	t.row("ID", "SUBSCRIBER", "RESULT")
 	queued := 0
-	var keys []*operator.BlockedKey
+	var places []operator.Place
 	for _, r := range all.Results {
 		var result string
 		switch {
 		case !r.Queued:
 			result = "error: " + r.Error
-		case r.key.Waits():
-			result = r.key.WaitText()
+		case r.place.Behind != nil:
+			result = r.place.Behind.WaitText()
 		default:
 			result = "queued for retry"
 			queued++
 		}
 		t.row(r.ID, operator.Cell(r.Subscriber), result)
-		keys = append(keys, r.key)
+		places = append(places, r.place)
 	}
 	t.row()
 	t.linef("Messages queued for retry: %d of %d", queued, len(all.Results))
-	printTopicAdvice(t, keys...)
+	printTopicAdvice(t, places...)
 }
 
 // err returns nil if every message is queued, and a usageError if the others only need another flag.
