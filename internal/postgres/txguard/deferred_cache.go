@@ -117,6 +117,7 @@ func (k *cachedStatement) prepareInSavepoint(ctx context.Context, conn *pgx.Conn
 		return nil, err
 	}
 	if err != nil { // such as a lock timeout, which says nothing about the row check
+		_ = conn.Deallocate(ctx, k.name) // PgBouncer keeps the name, and would close the connection at the next try
 		return nil, err
 	}
 	k.state = statementUsable
