@@ -36,5 +36,5 @@ type Publisher interface {
 }
 
 // ErrNotSent is the result for a message that a [Publisher] did not attempt, because an earlier
-// message with its key failed or the context expired.
+// message with its key failed or the context has expired or is about to.
 var ErrNotSent = errors.New("not sent")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/progress"
 )
 
 var errGoexit = errors.New("the publisher called runtime.Goexit")
@@ -24,8 +25,11 @@ type call struct {
 	entries []*entry
 	permits map[string]*permit // by target
 	probe   bool               // it tests paused targets, with one event for each
+	retry   bool               // its events are in failed_messages
 	began   time.Time
 	id      int64 // zero unless the call is detached
+
+	progress progress.Watch
 
 	done chan struct{}
 	// These are valid once done is closed.
@@ -59,7 +63,7 @@ func (c *call) run(ctx context.Context, cfg *Config, h *health) {
 	}
 	// recover does not detect runtime.Goexit, so the fault is set first, and cleared if Publish returns.
 	c.fault = errGoexit
-	c.results = publishObserved(ctx, cfg, ms)
+	c.results = publishObserved(progress.WithWatch(ctx, &c.progress), cfg, ms)
 	c.fault = nil
 	for _, result := range c.results {
 		if result != nil && !errors.Is(result, brokers.ErrNotSent) {

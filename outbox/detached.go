@@ -22,6 +22,8 @@ type detachedCalls struct {
 	began  map[int64]time.Time // by call ID
 	lanes  map[int64]bool
 	bytes  int
+
+	toBrokers map[*call]bool // the calls that can be in a window: those without Target.Concurrency
 }
 
 // add registers calls and gives each an ID.
@@ -31,12 +33,16 @@ func (d *detachedCalls) add(calls []*call) {
 	if d.began == nil {
 		d.began = map[int64]time.Time{}
 		d.lanes = map[int64]bool{}
+		d.toBrokers = map[*call]bool{}
 	}
 	for _, c := range calls {
 		d.lastID++
 		c.id = d.lastID
 		d.began[d.lastID] = c.began
 		d.bytes += c.size()
+		if c.entries[0].target.Concurrency <= 0 {
+			d.toBrokers[c] = true
+		}
 		for _, e := range c.entries {
 			d.lanes[e.lane] = true
 		}
@@ -47,13 +53,14 @@ func (d *detachedCalls) remove(c *call) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.began, c.id)
+	delete(d.toBrokers, c)
 	d.bytes -= c.size()
 	for _, e := range c.entries {
 		delete(d.lanes, e.lane)
 	}
 }
 
-// load says how close the detached calls are to maxCalls or maxDetachedBytes.
+// load says how close the detached calls are to maxCalls, maxDetachedBytes or the limits of their window.
 type load int
 
 const (
@@ -62,18 +69,24 @@ const (
 	full
 )
 
-// reportLoad passes the current load to t. The lock keeps an older report from replacing a newer one.
-func (d *detachedCalls) reportLoad(t *targets) {
+// reportLoad passes the current load to t, and returns the window. The lock keeps an older report from
+// replacing a newer one.
+func (d *detachedCalls) reportLoad(t *targets) window {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	w := window{workers: t.workers, batchSize: t.batchSize}
+	for c := range d.toBrokers {
+		w.count(c)
+	}
 	switch {
 	case len(d.began) >= maxCalls || d.bytes >= maxDetachedBytes:
 		t.setLoad(full)
-	case len(d.began) >= maxCalls/2 || d.bytes >= maxDetachedBytes/2:
+	case len(d.began) >= maxCalls/2 || d.bytes >= maxDetachedBytes/2 || w.crowded():
 		t.setLoad(halfFull)
 	default:
 		t.setLoad(light)
 	}
+	return w
 }
 
 // has reports whether a detached call has an event of lane.

@@ -2,7 +2,7 @@ package rabbitmq
 
 import "github.com/ackafter/ackafter/consumer"
 
-// WithoutConfirmTimeout exempts the next Publish of ms from sharedConfirmTimeout, which a broker on
+// WithoutConfirmTimeout exempts the next Publish of ms from progress.StallTime, which a broker on
 // a busy machine can exceed.
 func WithoutConfirmTimeout(p *Publisher, ms []*consumer.Message) []*consumer.Message {
 	for _, m := range ms {

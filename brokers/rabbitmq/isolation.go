@@ -9,6 +9,8 @@ import (
 const (
 	// maxIsolated limits the additional connections, since each isolated routing key takes one.
 	maxIsolated = 32
+	// maxIsolatedBacklogs is the lower limit for keys that are only slow, because a busy broker should get few connections.
+	maxIsolatedBacklogs = 3
 	// isolationTime is how long a routing key keeps its slot without stalling again.
 	isolationTime = time.Minute
 )
@@ -21,14 +23,17 @@ type isolatedKeys struct {
 	since map[string]time.Time
 }
 
-func (s *isolatedKeys) add(key string) {
+func (s *isolatedKeys) add(key string) { s.addUpTo(key, maxIsolated) }
+
+// addUpTo renews key, or adds it if the set has fewer than limit keys.
+func (s *isolatedKeys) addUpTo(key string, limit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.since == nil {
 		s.since = map[string]time.Time{}
 	}
-	maps.DeleteFunc(s.since, func(k string, t time.Time) bool { return k == key || time.Since(t) > isolationTime })
-	if len(s.since) < maxIsolated {
+	maps.DeleteFunc(s.since, func(k string, t time.Time) bool { return k != key && time.Since(t) > isolationTime })
+	if _, known := s.since[key]; known || len(s.since) < limit {
 		s.since[key] = time.Now()
 	}
 }

@@ -1,0 +1,120 @@
+// Package progress distinguishes a call of brokers.Publisher.Publish that waits for a busy broker from one that
+// waits for a stuck queue.
+//
+// The two have opposite remedies. A busy broker must get no copy and no further call. Beside a stuck queue, the
+// healthy ones need further calls. Only the publisher sees single confirmations, so it records them in a [Call],
+// which the dispatcher reads through a [Watch].
+//
+// A busy broker can leave one call without confirmations while it serves the others. A late confirmation is therefore
+// progress for every call. Any other is progress only for its own call, because healthy queues work beside a stuck one.
+package progress
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// StallTime is how long a call may go without progress before it is stalled.
+const StallTime = 2 * time.Second
+
+const (
+	// A confirmation within promptDelay shows that some queue is healthy.
+	promptDelay = 100 * time.Millisecond
+	// A confirmation after lateDelay shows that events wait for their turn in the broker.
+	lateDelay = time.Second
+	// maxBusyTime limits how long one late confirmation can hide a stuck queue.
+	maxBusyTime = 10 * time.Second
+	// A call with fewer than backlogSize events is not part of a backlog.
+	backlogSize = 32
+)
+
+// Broker holds what all calls of one publisher have observed. The zero value is ready for concurrent use.
+type Broker struct {
+	mu           sync.Mutex
+	busyUntil    time.Time // extended by late confirmations
+	healthyUntil time.Time // extended by prompt ones
+}
+
+// Call is the progress of one call. Create it with [Broker.Begin]. It is safe for concurrent use.
+type Call struct {
+	broker *Broker
+	events int
+
+	// broker.mu guards these.
+	stallsAt  time.Time
+	lastDelay time.Duration // of the last confirmation
+}
+
+// Begin starts to record a call with the given number of events, and connects it to the [Watch] of ctx, if any.
+func (b *Broker) Begin(ctx context.Context, events int) *Call {
+	c := &Call{broker: b, events: events, stallsAt: time.Now().Add(StallTime)}
+	if w, ok := ctx.Value(watchKey{}).(*Watch); ok {
+		w.call.Store(c)
+	}
+	return c
+}
+
+// Confirmed records the confirmation of an event that was sent at the given time.
+func (c *Call) Confirmed(sent time.Time) {
+	b := c.broker
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	c.stallsAt = now.Add(StallTime)
+	c.lastDelay = now.Sub(sent)
+	switch {
+	case c.lastDelay < promptDelay:
+		b.healthyUntil = now.Add(StallTime)
+	case c.lastDelay >= lateDelay:
+		// The events of other publishers may be next, and a longer delay means that there can be more of them.
+		b.busyUntil = later(b.busyUntil, now.Add(min(2*c.lastDelay, maxBusyTime)))
+	}
+}
+
+// Extend gives the call another StallTime, for progress other than a confirmation.
+func (c *Call) Extend() {
+	c.broker.mu.Lock()
+	defer c.broker.mu.Unlock()
+	c.stallsAt = time.Now().Add(StallTime)
+}
+
+// MaySend reports whether a further event is likely to be confirmed before ctx is done. Otherwise the publisher
+// should leave it to a later call, which would have to send it again.
+func (c *Call) MaySend(ctx context.Context) bool {
+	c.broker.mu.Lock()
+	defer c.broker.mu.Unlock()
+	deadline, ok := ctx.Deadline()
+	if ok && time.Until(deadline) < 2*c.lastDelay {
+		return false
+	}
+	return ctx.Err() == nil
+}
+
+// Stalled reports whether the call has made no progress for StallTime, although the broker is not busy.
+func (c *Call) Stalled() bool {
+	c.broker.mu.Lock()
+	defer c.broker.mu.Unlock()
+	return !time.Now().Before(later(c.stallsAt, c.broker.busyUntil))
+}
+
+func (c *Call) awaitsTurn() bool {
+	b := c.broker
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	switch {
+	case now.Before(b.busyUntil):
+		return true
+	case now.Before(b.healthyUntil) && c.events < backlogSize:
+		return false // a few events cannot overload a queue, so healthy ones need not wait until this call stalls
+	}
+	return now.Before(c.stallsAt)
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,52 @@
+package outbox
+
+// The limits of a window, in addition to one full batch for each of Config.Workers.
+const (
+	// At these limits, a slow target gets one call at a time. One target alone cannot exceed them.
+	crowdedCalls, crowdedBatches = 4, 1
+	// At these limits, no batch starts.
+	fullCalls, fullBatches = 12, 2
+)
+
+// window measures the unconfirmed work of a whole destination. The limit of each target does not bound that work,
+// because there may be a routing key per event.
+//
+// A window counts the detached calls that wait for a busy broker; see package progress. A call that waits for a
+// stuck target leaves the window, so that it does not block the other targets.
+type window struct {
+	workers   int
+	batchSize int
+
+	calls      int // each may occupy a connection
+	events     int // the broker must confirm all of them within Config.PublishTimeout
+	hasRetries bool
+}
+
+// count adds a detached call to w, if it belongs there.
+func (w *window) count(c *call) {
+	testsOneTarget := c.probe && len(c.permits) == 1 // that target is probably still stuck
+	if testsOneTarget || !c.progress.AwaitsTurn() {
+		return
+	}
+	w.calls++
+	w.events += len(c.entries)
+	w.hasRetries = w.hasRetries || c.retry
+}
+
+// crowded reports whether the remaining room must be left to the targets that have no slow call.
+func (w *window) crowded() bool {
+	return w.calls >= w.workers+crowdedCalls || w.events/w.batchSize >= w.workers+crowdedBatches
+}
+
+// maxBatches returns how many batches of new events may run. Each of them can add a call with a full batch.
+func (w *window) maxBatches() int {
+	byCalls := w.workers + fullCalls - w.calls
+	byEvents := w.workers + fullBatches - w.events/w.batchSize
+	return min(w.workers, byCalls, byEvents)
+}
+
+// admitsRetries reports whether a batch of retries may start. Retries always get one call, and get no second one
+// in a crowded window, so that neither they nor the new events wait for the other's backlog.
+func (w *window) admitsRetries() bool {
+	return !w.hasRetries || !w.crowded()
+}

@@ -1,0 +1,97 @@
+package outbox_test
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/brokers"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/progress"
+	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/outbox"
+)
+
+// busyBroker is a publisher whose calls last long enough for a dispatcher to detach many of them.
+type busyBroker struct {
+	progress progress.Broker
+
+	mu        sync.Mutex
+	calls     int
+	mostCalls int
+}
+
+func (b *busyBroker) publish(ctx context.Context, ms []*consumer.Message) []error {
+	b.progress.Begin(ctx, len(ms)).Confirmed(time.Now().Add(-time.Minute))
+	b.count(1)
+	defer b.count(-1)
+	syncutil.Sleep(ctx, 1500*time.Millisecond)
+	return nil
+}
+
+func (b *busyBroker) count(change int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.calls += change
+	b.mostCalls = max(b.mostCalls, b.calls)
+}
+
+// fillForUsers writes events that each have their own target, evenly to all shards.
+func (s *fixture) fillForUsers(events int) {
+	s.MustExec(s.t, `insert into %s.outbox (shard, id, aggregatetype, type) select mod(n, 16), n, n, '' from generate_series(1, $1) n`, events)
+}
+
+// mostCallsToBusyBroker publishes all events, and returns the peak of concurrent calls.
+func (s *fixture) mostCallsToBusyBroker(cfg outbox.Config) int {
+	broker := &busyBroker{}
+	cfg.Publisher = targeted{broker.publish, brokers.Target{Shared: true}}
+	stop := s.run(s.dispatcher(cfg))
+	s.drained("")
+	stop()
+	return broker.mostCalls
+}
+
+func TestWindowLimitsTheEventsOfAllTargets(t *testing.T) {
+	s := newFixture(t)
+	s.fillForUsers(32)
+	require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 4, BatchSize: 2}), 6)
+}
+
+func TestWindowLimitsTheCallsOfAllTargets(t *testing.T) {
+	s := newFixture(t)
+	s.fillForUsers(16)
+	require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 2}), 14)
+}
+
+func TestWindowLimitsRetries(t *testing.T) {
+	s := newFixture(t)
+	var events []outbox.Event
+	for user := range 12 {
+		events = append(events, outbox.Event{Topic: strconv.Itoa(user)})
+	}
+	s.setAsideForGood(events...)
+	s.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
+	require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 1, BatchSize: 2}), 2)
+}
+
+func TestStalledCallsLeaveTheWindow(t *testing.T) {
+	s := newFixture(t)
+	s.fillForUsers(8)
+	stuck, release := context.WithCancel(t.Context())
+	defer release()
+	var broker progress.Broker
+	publish := func(ctx context.Context, ms []*consumer.Message) []error {
+		broker.Begin(ctx, len(ms))
+		if ms[0].Topic != "filler" {
+			<-stuck.Done()
+		}
+		return nil
+	}
+	s.dispatch(outbox.Config{Workers: 4, BatchSize: 1, PublishTimeout: time.Hour, Publisher: targeted{publish, brokers.Target{Shared: true}}})
+	s.awaitRows(8, "outbox_leases")
+	s.passOthers()
+}
