@@ -75,7 +75,7 @@ func TestDeployingTooEarlyFreesABlockedKey(t *testing.T) {
 	s.stop()
 
 	deploy(applyProductEvent)
-	blocks := shellBlocks(sectionOf(t, "failures.md", "A message arrives too early"))
+	blocks := shellBlocks(sectionOf(t, "failures.md", "A message needs one from another topic"))
 	require.Len(t, blocks, 1)
 	o.run(blocks[0])
 	s.await(0, "ackafter.failed_messages")
