@@ -7,8 +7,9 @@ import "github.com/ackafter/ackafter/internal/postgres/failedrow"
 
 // passableHead is the ID of the early head that the row f may pass, or null. Only this expression decides that.
 //
-// No row passes one of its own topic, or one that has failed itself. The first such row after the head is the
-// barrier, which must therefore be f. So d1 and c1 may pass, but c1 not once d1 has failed.
+// A row passes only rows of other topics that have been too early, and none that has failed itself. The first row
+// after the head that f must not pass is the barrier, which must therefore be f. So d1 may pass. c1 may pass once
+// d1 has been too early, even if an operator makes it due sooner. The table "own" only provides the k of ofKey.
 const passableHead = `(select head.message_id
 	from (select f.message_key) own (k),
 	lateral (select message_id, topic, sequence, ` + failedrow.Early + ` as is_early
@@ -17,11 +18,19 @@ const passableHead = `(select head.message_id
 	lateral (select sequence
 		from {failed} where ` + ofKey + `
 			and sequence > head.sequence
-			and (topic = f.topic or ` + failedrow.NotBehind + `)
+			and (topic = f.topic or topic not in ` + earlyTopics + `
+				or ` + failedrow.NotBehind + `)
 		order by sequence limit 1) barrier
 	where head.is_early and head.topic <> f.topic and barrier.sequence = f.sequence)`
 
-// passedHead is passableHead for a row that has been given a turn, and null for any other.
+// earlyTopics lists the topics of the rows before f whose last attempt was too early.
+const earlyTopics = `(select topic
+				from {failed} where ` + ofKey + `
+					and sequence < f.sequence and ` + failedrow.WasEarly + `
+				order by sequence)`
+
+// passedHead is passableHead for a row that has been given a turn, and null for any other. It replaces {passed head}
+// once this process has seen an early retry. Until then, a row that is due goes back behind the head.
 const passedHead = `case when f.` + failedrow.Scheduled + ` then ` + passableHead + ` end`
 
 // nextTurnSQL returns the row whose turn follows that of the row $2: the first one from a topic that has not been
