@@ -18,18 +18,19 @@ type window struct {
 	batchSize int
 
 	calls      int // each may occupy a connection
-	events     int // the broker must confirm all of them within Config.PublishTimeout
+	events     int // that wait for the broker
 	hasRetries bool
 }
 
 // count adds a detached call to w, if it belongs there.
 func (w *window) count(c *call) {
 	testsOneTarget := c.probe && len(c.permits) == 1 // that target is probably still stuck
-	if testsOneTarget || !c.progress.AwaitsTurn() {
+	waiting := c.progress.Waiting()
+	if testsOneTarget || waiting == 0 {
 		return
 	}
 	w.calls++
-	w.events += len(c.entries)
+	w.events += waiting
 	w.hasRetries = w.hasRetries || c.retry
 }
 

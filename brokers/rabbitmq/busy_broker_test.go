@@ -58,9 +58,21 @@ func TestSilentBrokerGetsNoCopyForKeysThatCannotBeIsolated(t *testing.T) {
 		results := make(chan []error, 1)
 		go func() { results <- p.Publish(progress.WithWatch(t.Context(), &watch), eventsForUsers(100, 100)) }()
 		time.Sleep(time.Second)
-		assert.True(t, watch.AwaitsTurn())
+		assert.Equal(t, 100, watch.Waiting())
 		time.Sleep(2 * time.Second)
-		assert.False(t, watch.AwaitsTurn(), "a stalled call must not block other calls")
+		assert.Zero(t, watch.Waiting(), "a stalled call must not block other calls")
+		require.Empty(t, <-results)
+	})
+}
+
+func TestBacklogOfOneKeyDoesNotCountAsABusyBroker(t *testing.T) {
+	withSlowBroker(t, 200*time.Millisecond, func(t *testing.T, _ *slowBroker, p *rabbitmq.Publisher) {
+		ms := slices.Repeat([]*consumer.Message{{Topic: "orders", Key: []byte("tenant")}}, 100)
+		var watch progress.Watch
+		results := make(chan []error, 1)
+		go func() { results <- p.Publish(progress.WithWatch(t.Context(), &watch), ms) }()
+		time.Sleep(time.Second)
+		assert.Zero(t, watch.Waiting())
 		require.Empty(t, <-results)
 	})
 }

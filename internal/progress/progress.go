@@ -25,8 +25,8 @@ const (
 	lateDelay = time.Second
 	// maxBusyTime limits how long one late confirmation can hide a stuck queue.
 	maxBusyTime = 10 * time.Second
-	// A call with fewer than backlogSize events is not part of a backlog.
-	backlogSize = 32
+	// A call with fewer than fewEvents unconfirmed events cannot overload a queue.
+	fewEvents = 32
 )
 
 // Broker holds what all calls of one publisher have observed. The zero value is ready for concurrent use.
@@ -46,7 +46,8 @@ type Call struct {
 	lastDelay time.Duration // of the last confirmation
 }
 
-// Begin starts to record a call with the given number of events, and connects it to the [Watch] of ctx, if any.
+// Begin starts to record a call, and connects it to the [Watch] of ctx, if any. events omits those that
+// wait for an earlier one with their key, because they add no load on the broker.
 func (b *Broker) Begin(ctx context.Context, events int) *Call {
 	c := &Call{broker: b, events: events, stallsAt: time.Now().Add(StallTime)}
 	if w, ok := ctx.Value(watchKey{}).(*Watch); ok {
@@ -103,11 +104,12 @@ func (c *Call) awaitsTurn() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
+	someQueueWorks := now.Before(b.healthyUntil) || c.lastDelay > 0
 	switch {
 	case now.Before(b.busyUntil):
 		return true
-	case now.Before(b.healthyUntil) && c.events < backlogSize:
-		return false // a few events cannot overload a queue, so healthy ones need not wait until this call stalls
+	case someQueueWorks && c.events < fewEvents:
+		return false // the call is slow because of a stuck queue or a key with many events, which must not delay others
 	}
 	return now.Before(c.stallsAt)
 }

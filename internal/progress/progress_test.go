@@ -30,11 +30,11 @@ func TestSilentCallBesideAnother(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var broker progress.Broker
 				var watch progress.Watch
-				require.False(t, watch.AwaitsTurn())
+				require.Zero(t, watch.Waiting())
 				call := broker.Begin(progress.WithWatch(t.Context(), &watch), c.events)
 				broker.Begin(t.Context(), 1).Confirmed(time.Now().Add(-c.otherDelay))
 				for elapsed := time.Duration(0); elapsed < 12*time.Second; elapsed += step {
-					require.Equal(t, elapsed < c.awaitsFor, watch.AwaitsTurn(), elapsed)
+					require.Equal(t, elapsed < c.awaitsFor, watch.Waiting() == c.events, elapsed)
 					require.Equal(t, elapsed >= c.stallsIn, call.Stalled(), elapsed)
 					time.Sleep(step)
 				}

@@ -17,9 +17,12 @@ func WithWatch(ctx context.Context, w *Watch) context.Context {
 	return context.WithValue(ctx, watchKey{}, w)
 }
 
-// AwaitsTurn reports whether a slow call must be assumed to wait for a busy broker. It is false if the publisher
-// does not record its progress.
-func (w *Watch) AwaitsTurn() bool {
+// Waiting returns how many events of a slow call must be assumed to wait for a busy broker. It is zero if the call
+// is slow for another reason, or if the publisher does not record its progress.
+func (w *Watch) Waiting() int {
 	c := w.call.Load()
-	return c != nil && c.awaitsTurn()
+	if c == nil || !c.awaitsTurn() {
+		return 0
+	}
+	return c.events
 }
