@@ -211,6 +211,14 @@ var wrong = map[string]wrongHandler{
 		sharedVariable(),
 		[]string{"fault/two_messages_at_once", "Config.Workers"},
 	},
+	"shared variable that violates a constraint": {
+		sharedVariableWithUniqueRows(),
+		[]string{"fault/two_messages_at_once", "Config.Workers"},
+	},
+	"time lost in a batch": {
+		lostTimeInABatch(),
+		[]string{"several messages in one transaction", "paid_at"},
+	},
 	"sum that outlives a batch": {
 		leakingBatch(),
 		[]string{"fault/sql_error", "+  a   4"},

@@ -10,6 +10,10 @@ import (
 // concurrentRuns is how often raceAllWorkers tries, because it leaves the interleaving to chance.
 const concurrentRuns = 5
 
+const workersHint = `If another order of the messages gives this result, and that is correct, list ` + reorderFault + ` in Case.Except.
+Otherwise check for a variable that the workers share. If there is none, the cause is in the SQL.
+`
+
 // raceAllWorkers handles all messages with the configured number of workers. Unlike the pairs, that covers every
 // message, and the memory that those workers share. It can judge only a result that does not depend on the order.
 func (sc *scenario) raceAllWorkers() {
@@ -20,14 +24,17 @@ func (sc *scenario) raceAllWorkers() {
 	for range concurrentRuns {
 		r := fx.newRun(sc.t)
 		r.process(workerOptions{concurrent: true})
-		o := r.outcome()
-		diff := fx.diff(fx.baseline, o)
+		// A correct handler can meet a busy lock, or get a message too early. It then succeeds when it runs alone.
+		if r.forget(consumer.ReasonFailed, consumer.ReasonWaiting, consumer.ReasonBehind) {
+			r.process(workerOptions{single: true})
+		}
+		diff := fx.diff(fx.baseline, r.outcome())
 		if diff == "" {
 			continue
 		}
-		if !r.rerunBlamesSchedule(o) && sc.rerunWithEachFirst() {
+		if fx.diff(fx.baseline, r.rerunInSameOrder()) == "" && sc.rerunWithEachFirst() {
 			sc.report("With all of Config.Workers, the result differs from handling the messages one at a time (- missing, + extra):\n\n"+
-				indent(diff), "Check for a variable that the workers share. If there is none, the cause is in the SQL.\n"+sc.hint)
+				indent(diff), workersHint+sc.hint)
 		}
 		return
 	}

@@ -65,8 +65,8 @@ func (r *run) rerunInSameOrder() *outcome {
 	return again.outcome()
 }
 
-// rerunBlamesSchedule reports whether r's batches or workers could make a correct handler end with o instead of the
-// baseline. Both let messages overtake each other.
+// rerunBlamesSchedule reports whether r's batches could make a correct handler end with o instead of the
+// baseline. They let messages overtake each other.
 func (r *run) rerunBlamesSchedule(o *outcome) bool {
 	fx := r.fixture
 	if o.newlySetAside(fx.baseline.setAside) != "" { // a message may have come too early, or have met a busy lock

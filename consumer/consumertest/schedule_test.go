@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -157,6 +158,26 @@ func sharedVariable() consumertest.Case {
 				return err
 			}
 			return book(ctx, tx, current)
+		})}
+	}
+	return c
+}
+
+// sharedVariableWithUniqueRows also sets a message aside, as a correct handler can when it meets a busy lock.
+func sharedVariableWithUniqueRows() consumertest.Case {
+	c := plain("create table amounts (cents int primary key)", book)
+	c.Worker = func(consumertest.Env) consumer.Config[pgx.Tx] {
+		var current atomic.Pointer[payment]
+		return consumer.Config[pgx.Tx]{Workers: 10, Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, p payment) error {
+			seconds := 0.2
+			previous := current.Swap(&p)
+			if previous != nil {
+				seconds = 0.4 // the first handler inserts this one's row before it
+			}
+			if err := inbox.ExecOne(ctx, tx, "select pg_sleep($1)", seconds); err != nil {
+				return err
+			}
+			return inbox.ExecOne(ctx, tx, "insert into amounts values ($1)", current.Load().Cents)
 		})}
 	}
 	return c
