@@ -42,14 +42,17 @@ func TestHashAsTheID(t *testing.T) {
 func TestSkippedMessagesWithoutAnID(t *testing.T) {
 	t.Parallel()
 	topic := kafkatest.New(t, kafkatest.Brokers(t), 1)
-	unwanted := kafkago.Message{Key: []byte("acme"), Value: []byte("viewed")}
-	unidentified := kafkago.Message{Key: []byte("acme"), Value: []byte("paid")}
-	wanted := unidentified
-	wanted.Headers = []kafkago.Header{{Key: "message-id", Value: []byte("p-1")}}
+	ofType := func(name string) kafkago.Message {
+		return kafkago.Message{Key: []byte("acme"), Value: []byte("{}"), Headers: []kafkago.Header{{Key: "event-type", Value: []byte(name)}}}
+	}
+	unwanted := ofType("page.viewed")
+	unidentified := ofType("paid")
+	wanted := ofType("paid")
+	wanted.Headers = append(wanted.Headers, kafkago.Header{Key: "message-id", Value: []byte("p-1")})
 	topic.Write(0, 0, unwanted, wanted, unwanted, wanted, unidentified)
 	s := newService(t)
 	handler := consumer.Mux[pgx.Tx]{
-		Type:     func(m *consumer.Message) string { return string(m.Body) },
+		Type:     func(m *consumer.Message) string { return m.Headers.Get("event-type") },
 		Handlers: map[string]consumer.Handler[pgx.Tx]{"paid": s},
 		Unknown:  consumer.SkipUnknown,
 	}
@@ -57,10 +60,11 @@ func TestSkippedMessagesWithoutAnID(t *testing.T) {
 	s.start(ackafter.Consumer{Source: source, Handler: handler, Configure: func(c *consumer.Config[pgx.Tx]) {
 		usualID := c.MessageID
 		c.MessageID = func(m *consumer.Message) (string, error) {
-			if _, wanted := handler.Handlers[handler.Type(m)]; wanted {
-				return usualID(m)
+			switch m.Headers.Get("event-type") {
+			case "page.viewed", "cart.changed":
+				return consumer.FirstID(usualID, consumer.PositionID)(m)
 			}
-			return consumer.FirstID(usualID, consumer.PositionID)(m)
+			return usualID(m)
 		}
 	}})
 	poll.Equal(t, "the committed offset", 5, func() int64 { return topic.Committed(0) })
