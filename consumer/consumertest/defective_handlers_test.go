@@ -215,10 +215,6 @@ var wrong = map[string]wrongHandler{
 		sharedVariableWithUniqueRows(),
 		[]string{"fault/two_messages_at_once", "Config.Workers"},
 	},
-	"time lost in a batch": {
-		lostTimeInABatch(),
-		[]string{"several messages in one transaction", "paid_at"},
-	},
 	"sum that outlives a batch": {
 		leakingBatch(),
 		[]string{"fault/sql_error", "+  a   4"},

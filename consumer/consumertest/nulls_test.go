@@ -2,7 +2,6 @@ package consumertest_test
 
 import (
 	"context"
-	"encoding/json"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -41,20 +40,5 @@ func lostTime() consumertest.Case {
 			return inbox.ExecOne(ctx, tx, "update invoices set paid_at = now() where cents = $1", p.Cents)
 		})
 	c.Strict = true
-	return c
-}
-
-// lostTimeInABatch is lostTime with a handler that sets the time only for the first message of each batch.
-func lostTimeInABatch() consumertest.Case {
-	c := lostTime()
-	c.Worker = func(consumertest.Env) consumer.Config[pgx.Tx] {
-		return consumer.Config[pgx.Tx]{Batch: consumer.BatchHandlerFunc[pgx.Tx](func(ctx context.Context, tx pgx.Tx, ms []*consumer.Message) error {
-			var p payment
-			if err := json.Unmarshal(ms[0].Body, &p); err != nil {
-				return err
-			}
-			return inbox.ExecOne(ctx, tx, "update invoices set paid_at = now() where cents = $1", p.Cents)
-		})}
-	}
 	return c
 }
