@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	kafkago "github.com/segmentio/kafka-go"
 	"github.com/stretchr/testify/assert"
@@ -20,12 +21,17 @@ import (
 type rejectingCluster struct {
 	*virtualCluster
 	code     atomic.Int32
+	delay    atomic.Int64 // a time.Duration
 	requests atomic.Int32
 }
 
 func newRejectingCluster(t *testing.T) *rejectingCluster {
 	c := &rejectingCluster{virtualCluster: newVirtualCluster(t, 1, kfake.SeedTopics(1, "t"))}
 	c.ControlKey(int16(kmsg.Produce), func(request kmsg.Request) (kmsg.Response, error, bool) {
+		if delay := time.Duration(c.delay.Load()); delay > 0 {
+			c.KeepControl()
+			c.SleepControl(func() { time.Sleep(delay) })
+		}
 		c.KeepControl()
 		c.requests.Add(1)
 		resp := request.ResponseKind().(*kmsg.ProduceResponse)
@@ -82,6 +88,18 @@ func TestTimedOutBatchWithoutProducerIDIsNotResent(t *testing.T) {
 		requests, err := c.publish(kerr.RequestTimedOut.Code)
 		require.ErrorIs(t, err, consumer.ErrOutage)
 		require.Equal(t, 1, requests)
+	})
+}
+
+// A leader waits for a stalled follower for half of RequestTimeout, so its second response comes too late.
+func TestResendThatRunsOutOfTimeReportsTheBrokersError(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const wait = 5 * time.Second
+		c := newRejectingCluster(t)
+		c.delay.Store(int64(wait))
+		defer time.Sleep(wait) // lets the cluster finish the abandoned request
+		_, err := c.publish(kerr.RequestTimedOut.Code)
+		require.ErrorIs(t, err, kafkago.RequestTimedOut)
 	})
 }
 
