@@ -19,6 +19,7 @@ func check(ctx context.Context, c *invocation) error {
 		d.Kafka.Topics = append(d.Kafka.Topics, operator.List(s)...)
 		return nil
 	})
+	c.singleFlag(&d.Kafka.Group, "group", "`name` of the Kafka group that the workers will take over; checks its offsets in each --topic")
 	brokers := newBrokerFlags(c.flags)
 	c.flags.Func("queue", "`name` of a RabbitMQ queue to check; can be repeated", func(s string) error {
 		d.RabbitMQ.Queues = append(d.RabbitMQ.Queues, s)
@@ -27,6 +28,9 @@ func check(ctx context.Context, c *invocation) error {
 	c.flags.StringVar(&d.RabbitMQ.VHost, "vhost", "/", "the queues' virtual host")
 	if err := c.open(ctx); err != nil {
 		return err
+	}
+	if d.Kafka.Group != "" && len(d.Kafka.Topics) == 0 {
+		return usagef("--group requires --topic: name each topic that the workers will read")
 	}
 	d.Pool = c.pool
 	d.Schema = c.schema

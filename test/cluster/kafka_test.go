@@ -182,10 +182,13 @@ func testCheckCommand(t *testing.T, c *servers.KafkaCluster, command string) {
 		return string(output)
 	}
 	assert.Regexp(t, "problem.*login failed.*KAFKA_PASSWORD", run("wrong"))
+	assert.NotRegexp(t, "ACL|offsets", run(password))
 	for want, args := range map[string][]string{
 		"ok.*3 replicas":                     {mutual, "--kafka-cert", c.Certificate.CertFile, "--kafka-key", c.Certificate.KeyFile},
 		"note.*only one replica":             {"--topic", unreplicatedTopic},
 		"problem.*ACL is missing":            {"--topic", "forbidden"},
+		"problem.*Describe on the group":     {"--group", "forbidden"},
+		"offsets.*no offset in any topic":    {"--group", "shop.unknown"},
 		"problem.*not trusted.*--kafka-ca":   {"--kafka-ca=", "--kafka-tls"},
 		"problem.*require TLS":               {"--kafka-ca="},
 		"problem.*certificate.*--kafka-cert": {mutual},
