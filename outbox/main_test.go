@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"net"
 	"os"
 	"slices"
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -57,6 +59,23 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	t.Parallel()
 	return fixtureOn(t, pgtest.New(t))
+}
+
+// simulate runs test in simulated time, in which statements take no time. The server's own clock stays real.
+func simulate(t *testing.T, test func(*testing.T, *fixture)) {
+	t.Parallel()
+	db := pgtest.New(t)
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // for the last goroutines of the pool
+		cfg := db.Config()
+		// Both would give a socket a deadline in simulated time.
+		cfg.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
+		cfg.ConnConfig.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) { return net.Dial(network, address) }
+		pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+		require.NoError(t, err)
+		t.Cleanup(pool.Close)
+		test(t, fixtureOn(t, &pgtest.DB{Pool: pool, Schema: db.Schema}))
+	})
 }
 
 func fixtureOn(t *testing.T, db *pgtest.DB) *fixture {

@@ -56,42 +56,46 @@ func (s *fixture) mostCallsToBusyBroker(cfg outbox.Config) int {
 }
 
 func TestWindowLimitsTheEventsOfAllTargets(t *testing.T) {
-	s := newFixture(t)
-	s.fillForUsers(32)
-	require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 4, BatchSize: 2}), 6)
+	simulate(t, func(t *testing.T, s *fixture) {
+		s.fillForUsers(32)
+		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 4, BatchSize: 2}), 6)
+	})
 }
 
 func TestWindowLimitsTheCallsOfAllTargets(t *testing.T) {
-	s := newFixture(t)
-	s.fillForUsers(16)
-	require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 2}), 14)
+	simulate(t, func(t *testing.T, s *fixture) {
+		s.fillForUsers(16)
+		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 2}), 14)
+	})
 }
 
 func TestWindowLimitsRetries(t *testing.T) {
-	s := newFixture(t)
-	var events []outbox.Event
-	for user := range 12 {
-		events = append(events, outbox.Event{Topic: strconv.Itoa(user)})
-	}
-	s.setAsideForGood(events...)
-	s.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
-	require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 1, BatchSize: 2}), 2)
+	simulate(t, func(t *testing.T, s *fixture) {
+		var events []outbox.Event
+		for user := range 12 {
+			events = append(events, outbox.Event{Topic: strconv.Itoa(user)})
+		}
+		s.setAsideForGood(events...)
+		s.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
+		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 1, BatchSize: 2}), 2)
+	})
 }
 
 func TestStalledCallsLeaveTheWindow(t *testing.T) {
-	s := newFixture(t)
-	s.fillForUsers(8)
-	stuck, release := context.WithCancel(t.Context())
-	defer release()
-	var broker progress.Broker
-	publish := func(ctx context.Context, ms []*consumer.Message) []error {
-		broker.Begin(ctx, len(ms))
-		if ms[0].Topic != "filler" {
-			<-stuck.Done()
+	simulate(t, func(t *testing.T, s *fixture) {
+		s.fillForUsers(8)
+		stuck, release := context.WithCancel(t.Context())
+		defer release()
+		var broker progress.Broker
+		publish := func(ctx context.Context, ms []*consumer.Message) []error {
+			broker.Begin(ctx, len(ms))
+			if ms[0].Topic != "filler" {
+				<-stuck.Done()
+			}
+			return nil
 		}
-		return nil
-	}
-	s.dispatch(outbox.Config{Workers: 4, BatchSize: 1, PublishTimeout: time.Hour, Publisher: targeted{publish, brokers.Target{Shared: true}}})
-	s.awaitRows(8, "outbox_leases")
-	s.passOthers()
+		s.dispatch(outbox.Config{Workers: 4, BatchSize: 1, PublishTimeout: time.Hour, Publisher: targeted{publish, brokers.Target{Shared: true}}})
+		s.awaitRows(8, "outbox_leases")
+		s.passOthers()
+	})
 }
