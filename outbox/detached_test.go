@@ -61,6 +61,21 @@ func TestShutdownSettlesInterruptedCalls(t *testing.T) {
 	require.Equal(t, []string{"interrupted"}, ids(s.published()))
 }
 
+// Guarantee: E3.
+func TestUnsentEventsOfASlowCallStayAheadOfLaterOnes(t *testing.T) {
+	simulate(t, func(t *testing.T, s *fixture) {
+		s.write(lane("slow", "1", "2", "3")...)
+		sendsOne := func(ctx context.Context, ms []*consumer.Message) []error {
+			time.Sleep(time.Second)
+			return append(s.Publish(ctx, ms[:1]), slices.Repeat([]error{brokers.ErrNotSent}, len(ms)-1)...)
+		}
+		s.dispatch(outbox.Config{Publisher: targeted{sendsOne, brokers.Target{Concurrency: 1}}})
+		s.awaitRows(1, "outbox_leases")
+		s.write(lane("slow", "4", "5")...)
+		require.Equal(t, []string{"1", "2", "3", "4", "5"}, ids(s.published()))
+	})
+}
+
 // The backlog exceeds the memory that a dispatcher allows for slow calls.
 func TestLargeBacklogOfHangingTargetsDelaysNoOther(t *testing.T) {
 	t.Parallel()
