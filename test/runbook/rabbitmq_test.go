@@ -120,8 +120,8 @@ func (s *shop) loseDatabaseUnderTraffic(server string) {
 
 // prepareOtherBroker books the calls without keys that the queue's messages have made, and imports their IDs.
 func (o *operator) prepareOtherBroker() {
-	require.Contains(o.t, section(o.t, "Other brokers"), "(migrations.md#importing-processed-ids)")
-	importIDs := codeBlocks("sql", sectionOf(o.t, "migrations.md", "Importing processed IDs"))[0]
+	require.Contains(o.t, section(o.t, "Other brokers"), "(existing-service.md#importing-processed-ids)")
+	importIDs := codeBlocks("sql", sectionOf(o.t, "existing-service.md", "Importing processed IDs"))[0]
 	var called []string
 	for _, subject := range slices.Concat(lostFromQueue, []string{inFlight}) {
 		if strings.HasPrefix(subject, "payout") && o.provider.has(subject) {
