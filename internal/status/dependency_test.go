@@ -1,6 +1,7 @@
 package status_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -40,6 +41,23 @@ func TestOutageOfAPostponedMessageIsNotDatedFromItsPostponement(t *testing.T) {
 	warnings := waitWarnings(t, db)
 	require.Len(t, warnings, 1)
 	require.Contains(t, warnings[0], `"refund" with the same key has waited behind it`)
+}
+
+// Only the commands that compare the messages' topics advise consumer.TooEarly.
+func TestHandlerThatIsTooEarlyIsNotAdvisedToReturnThat(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.MustExec(t, `insert into %s.processed_messages (subscriber_id, message_id) values ('catalog', 'first'), ('catalog', 'second')`)
+	db.MustExec(t, `insert into %s.failed_messages (subscriber_id, message_id, reason, error, next_attempt_at, attempts, failed_at,
+			message_key, message_type, topic, header_keys, header_values, position)
+		select 'catalog', m.*, 0, now() - interval '5 hours', 'product 7', '', 'updated', '{}', '{}', ''
+		from (values ('first', 'waiting', $1, now() + interval '20 seconds'), ('second', 'behind', '', null)) m`, recovery.Early.Mark("no product"))
+	s, err := status.Read(t.Context(), db.Pool, db.Schema)
+	require.NoError(t, err)
+	i := slices.IndexFunc(s.Findings, func(f status.Finding) bool { return f.Code == status.KeyPostponed })
+	require.NotEqual(t, -1, i)
+	require.Contains(t, s.Findings[i].Advice, "`ackafter message`")
+	require.NotContains(t, s.Findings[i].Advice, "TooEarly")
 }
 
 // waitWarnings returns the texts of the warnings with the code KeyPostponed.
