@@ -1,9 +1,9 @@
 package kafkatest
 
 import (
+	"context"
 	"encoding/binary"
 	"io"
-	"net"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,7 +14,9 @@ import (
 // must be its leader. kafka-go does not offer this request.
 func (c *Topic) DeleteBefore(partition int, offset int64) {
 	c.T.Helper()
-	conn, err := net.DialTimeout("tcp", c.Brokers[0], Limit)
+	ctx, cancel := context.WithTimeout(c.T.Context(), Limit)
+	defer cancel()
+	conn, err := orNetwork(c.Dial)(ctx, "tcp", c.Brokers[0])
 	require.NoError(c.T, err)
 	defer conn.Close()
 	require.NoError(c.T, conn.SetDeadline(time.Now().Add(Limit)))

@@ -48,6 +48,13 @@ type Topic struct {
 // Dial opens a connection to a broker.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
+func orNetwork(dial Dial) Dial {
+	if dial == nil {
+		return new(net.Dialer).DialContext
+	}
+	return dial
+}
+
 // New creates a topic, which is deleted at the end of the test.
 func New(t testing.TB, brokers []string, partitions int) *Topic {
 	t.Helper()

@@ -26,11 +26,7 @@ type Cutter struct {
 
 // Dial is for kafka.Config.
 func (c *Cutter) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	dial := c.Via
-	if dial == nil {
-		dial = new(net.Dialer).DialContext
-	}
-	conn, err := dial(ctx, network, address)
+	conn, err := orNetwork(c.Via)(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
