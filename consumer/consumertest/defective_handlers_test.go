@@ -185,7 +185,7 @@ var wrong = map[string]wrongHandler{
 	},
 	"lost update behind a business ID": {
 		withBusinessID("select balance from accounts"),
-		[]string{"fault/two_messages_at_once", "when message-2 was handled", "to one topic"},
+		[]string{"fault/two_messages_at_once", "when message-2 was handled"},
 	},
 	"lost update beside updated_at": {
 		upsert("coalesce((select balance from accounts where id = $1), 0)"),
@@ -519,6 +519,7 @@ func TestDefectiveHandlersAreReported(t *testing.T) {
 			}
 			if slices.Contains(w.want, "fault/two_messages_at_once") {
 				require.NotContains(t, string(output), "Case.Ignore", "that would hide the race")
+				require.NotContains(t, string(output), "TooEarly", "that prevents no race")
 			}
 			if name != "hangs" {
 				require.Contains(t, string(output), "go test -count=1 -run '^TestWrong$")
