@@ -93,12 +93,13 @@ func (p payouts) orderOf(b broker, ms ...*consumer.Message) []string {
 	return p.effects()
 }
 
-// status returns a message about a payout of an account. Its name is its ID and its effect. RabbitMQ ignores key.
+// status returns a message about a payout of an account. Its name is its ID and its effect. key may be empty.
 func status(name string, account int64, key string) *consumer.Message {
 	m := jsonMessage(payment{ID: name, Account: account}, "message-id", name)
 	m.ID = name
 	if key != "" {
 		m.Key = []byte(key)
+		m.Headers = append(m.Headers, consumer.Header{Key: "ackafter-key", Value: m.Key}) // for RabbitMQ
 	}
 	return m
 }
@@ -208,9 +209,7 @@ func requireEarlyMessageWaits(t *testing.T, source consumer.Source, created, upd
 		}
 		return s.record(ctx, tx, p.ID)
 	}
-	s.start(ackafter.Consumer{Source: source, Handler: consumer.JSON(handle), Configure: func(c *consumer.Config[pgx.Tx]) {
-		c.Key = accountKey
-	}})
+	s.start(ackafter.Consumer{Source: source, Handler: consumer.JSON(handle)})
 	updated.send(status("updated", 7, "7"))
 	s.awaitRows(1, "failed_messages")
 	created.send(status("created", 7, "7"))
