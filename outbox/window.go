@@ -1,5 +1,7 @@
 package outbox
 
+import "github.com/ackafter/ackafter/internal/progress"
+
 // The limits of a window, in addition to one full batch for each of Config.Workers.
 const (
 	// At these limits, a slow target gets one call at a time. One target alone cannot exceed them.
@@ -13,11 +15,15 @@ const (
 //
 // A window counts the detached calls that wait for a busy broker; see package progress. A call that waits for a
 // stuck target leaves the window, so that it does not block the other targets.
+//
+// A batch makes one call for all shared targets, but one for each other target. Such a call with few events counts only
+// as a part of a call, or a dozen slow targets would fill the window with almost no events. The publisher
+// limits the number of those targets, and so the connections.
 type window struct {
 	workers   int
 	batchSize int
 
-	calls      int // each may occupy a connection
+	callParts  int // a whole call has progress.FewEvents parts
 	events     int // that wait for the broker
 	hasRetries bool
 }
@@ -29,19 +35,25 @@ func (w *window) count(c *call) {
 	if testsOneTarget || waiting == 0 {
 		return
 	}
-	w.calls++
+	if c.entries[0].target.Shared {
+		w.callParts += progress.FewEvents
+	} else {
+		w.callParts += min(waiting, progress.FewEvents)
+	}
 	w.events += waiting
 	w.hasRetries = w.hasRetries || c.retry
 }
 
+func (w *window) calls() int { return w.callParts / progress.FewEvents }
+
 // crowded reports whether the remaining room must be left to the targets that have no slow call.
 func (w *window) crowded() bool {
-	return w.calls >= w.workers+crowdedCalls || w.events/w.batchSize >= w.workers+crowdedBatches
+	return w.calls() >= w.workers+crowdedCalls || w.events/w.batchSize >= w.workers+crowdedBatches
 }
 
 // maxBatches returns how many batches of new events may run. Each of them can add a call with a full batch.
 func (w *window) maxBatches() int {
-	byCalls := w.workers + fullCalls - w.calls
+	byCalls := w.workers + fullCalls - w.calls()
 	byEvents := w.workers + fullBatches - w.events/w.batchSize
 	return min(w.workers, byCalls, byEvents)
 }

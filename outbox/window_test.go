@@ -45,10 +45,16 @@ func (s *fixture) fillForUsers(events int) {
 	s.MustExec(s.t, `insert into %s.outbox (shard, id, aggregatetype, type) select mod(n, 16), n, n, '' from generate_series(1, $1) n`, events)
 }
 
+// fillForTwelveTargets writes perCall events for each of twelve targets to each of eight shards.
+func (s *fixture) fillForTwelveTargets(perCall int) {
+	s.MustExec(s.t, `insert into %s.outbox (shard, id, aggregatetype, type)
+select mod(n, 8), n, mod(n / 8, 12), '' from generate_series(1, 8 * 12 * $1) n`, perCall)
+}
+
 // mostCallsToBusyBroker publishes all events, and returns the peak of concurrent calls.
-func (s *fixture) mostCallsToBusyBroker(cfg outbox.Config) int {
+func (s *fixture) mostCallsToBusyBroker(cfg outbox.Config, kind brokers.Target) int {
 	broker := &busyBroker{}
-	cfg.Publisher = targeted{broker.publish, brokers.Target{Shared: true}}
+	cfg.Publisher = targeted{broker.publish, kind}
 	stop := s.run(s.dispatcher(cfg))
 	s.drained("")
 	stop()
@@ -58,14 +64,28 @@ func (s *fixture) mostCallsToBusyBroker(cfg outbox.Config) int {
 func TestWindowLimitsTheEventsOfAllTargets(t *testing.T) {
 	simulate(t, func(t *testing.T, s *fixture) {
 		s.fillForUsers(32)
-		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 4, BatchSize: 2}), 6)
+		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 4, BatchSize: 2}, brokers.Target{Shared: true}), 6)
 	})
 }
 
 func TestWindowLimitsTheCallsOfAllTargets(t *testing.T) {
 	simulate(t, func(t *testing.T, s *fixture) {
 		s.fillForUsers(16)
-		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 2}), 14)
+		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 2}, brokers.Target{Shared: true}), 14)
+	})
+}
+
+func TestWindowLimitsLargeCallsOfSeparateTargets(t *testing.T) {
+	simulate(t, func(t *testing.T, s *fixture) {
+		s.fillForTwelveTargets(progress.FewEvents)
+		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 1}, brokers.Target{}), 16)
+	})
+}
+
+func TestSmallCallsOfSeparateTargetsDoNotFillTheWindow(t *testing.T) {
+	simulate(t, func(t *testing.T, s *fixture) {
+		s.fillForTwelveTargets(1)
+		require.Equal(t, 2*12, s.mostCallsToBusyBroker(outbox.Config{Workers: 1}, brokers.Target{}), "each target allows Workers + 1")
 	})
 }
 
@@ -77,7 +97,7 @@ func TestWindowLimitsRetries(t *testing.T) {
 		}
 		s.setAsideForGood(events...)
 		s.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
-		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 1, BatchSize: 2}), 2)
+		require.LessOrEqual(t, s.mostCallsToBusyBroker(outbox.Config{Workers: 1, BatchSize: 2}, brokers.Target{Shared: true}), 2)
 	})
 }
 

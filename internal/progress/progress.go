@@ -15,18 +15,20 @@ import (
 	"time"
 )
 
-// StallTime is how long a call may go without progress before it is stalled.
-const StallTime = 2 * time.Second
+const (
+	// StallTime is how long a call may go without progress before it is stalled.
+	StallTime = 2 * time.Second
+	// MaxBusyTime limits how long one late confirmation can hide a stuck queue.
+	MaxBusyTime = 10 * time.Second
+	// FewEvents is the number of unconfirmed events below which a call cannot overload a queue.
+	FewEvents = 32
+)
 
 const (
 	// A confirmation within promptDelay shows that some queue is healthy.
 	promptDelay = 100 * time.Millisecond
 	// A confirmation after lateDelay shows that events wait for their turn in the broker.
 	lateDelay = time.Second
-	// maxBusyTime limits how long one late confirmation can hide a stuck queue.
-	maxBusyTime = 10 * time.Second
-	// A call with fewer than fewEvents unconfirmed events cannot overload a queue.
-	fewEvents = 32
 )
 
 // Broker holds what all calls of one publisher have observed. The zero value is ready for concurrent use.
@@ -69,7 +71,7 @@ func (c *Call) Confirmed(sent time.Time) {
 		b.healthyUntil = now.Add(StallTime)
 	case c.lastDelay >= lateDelay:
 		// The events of other publishers may be next, and a longer delay means that there can be more of them.
-		b.busyUntil = later(b.busyUntil, now.Add(min(2*c.lastDelay, maxBusyTime)))
+		b.busyUntil = later(b.busyUntil, now.Add(min(2*c.lastDelay, MaxBusyTime)))
 	}
 }
 
@@ -108,7 +110,7 @@ func (c *Call) awaitsTurn() bool {
 	switch {
 	case now.Before(b.busyUntil):
 		return true
-	case someQueueWorks && c.events < fewEvents:
+	case someQueueWorks && c.events < FewEvents:
 		return false // the call is slow because of a stuck queue or a key with many events, which must not delay others
 	}
 	return now.Before(c.stallsAt)
