@@ -95,6 +95,8 @@ func scoreIncidents(t *testing.T, url string, selected []incident) scorecard {
 			})
 		}
 	})
-	fmt.Print(measured)
+	if len(measured) > 0 {
+		fmt.Print(measured)
+	}
 	return measured
 }
