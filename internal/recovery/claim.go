@@ -7,6 +7,7 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -40,6 +41,9 @@ type BusyError struct {
 }
 
 func (*BusyError) Error() string { return "a delayed retry of a message with the same key is running" }
+
+// ErrStalePlan marks contention that a migration has caused, so that the runner does not blame a lock.
+var ErrStalePlan = errors.New("a migration has changed the result of a prepared statement")
 
 // KeyState describes the messages of one key in failed_messages.
 type KeyState uint8

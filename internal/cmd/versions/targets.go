@@ -26,6 +26,7 @@ type target struct {
 	start    func(ctx context.Context, dir string) (version string, stop func() error, err error)
 	packages []string // directories
 	tests    string   // a pattern; empty means all
+	tags     []string // build tags for packages
 	// clusterTests is a pattern for further tests in test/cluster. Empty means none.
 	clusterTests string
 }
@@ -37,7 +38,7 @@ func targets() []target {
 		{name: "postgresql-18", install: conda("postgresql=18"), start: startPostgreSQL, packages: database},
 		{
 			name: "pgbouncer-1.25", install: buildPgBouncer("pgbouncer_1_25_2"), start: findPgBouncer,
-			packages: append([]string{"test/e2e"}, database...), tests: "PgBouncer",
+			packages: append([]string{"test/e2e"}, database...), tests: "PgBouncer", tags: []string{"versions"},
 		},
 		{
 			name: "rabbitmq-4.2", install: conda("rabbitmq-server=4.2"), start: startRabbitMQ,
@@ -94,7 +95,7 @@ func (t target) test(ctx context.Context, pattern string) (r result, err error) 
 		return r, fmt.Errorf("the server has the version %q", version)
 	}
 	r.version = version
-	err = r.goTest(ctx, t.packages, cmp.Or(pattern, t.tests))
+	err = r.goTest(ctx, t.packages, cmp.Or(pattern, t.tests), t.tags...)
 	if err == nil && t.clusterTests != "" {
 		err = r.goTest(ctx, []string{"test/cluster"}, cmp.Or(pattern, t.clusterTests), "cluster")
 	}

@@ -39,6 +39,7 @@ func TestClassification(t *testing.T) {
 		{server(InsufficientPrivilege, ""), "config undefined"},
 		{server(InsufficientPrivilege, "ExecWithCheckOptions"), "config"},
 		{server("0A000", "RevalidateCachedQuery"), "stale"},
+		{server("08P01", "PortalSetResultFormat"), "stale outage transient"},
 		{server(ForeignKeyViolation, ""), ""},
 	} {
 		for name, is := range classes {
