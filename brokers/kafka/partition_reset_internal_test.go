@@ -1,0 +1,44 @@
+package kafka
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
+	"github.com/ackafter/ackafter/internal/checkpoint"
+)
+
+// That commit would store the previous offset after the restart of the checkpoints, and so hide the skipped messages.
+func TestResetWaitsForTheCommitInFlight(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		commits := &committer{turn: make(chan struct{}, 1)}
+		p := &partitionReader{stream: newStream(Config{MaxUncommitted: 1}, "t", 0, 1, nil), generation: &generation{commits: commits}}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel() // the reset sends no commit of its own
+		commits.turn <- struct{}{}
+		go func() { assert.ErrorIs(t, p.resetOffset(ctx, 6), context.Canceled) }()
+		synctest.Wait()
+		assert.False(t, p.settledUpTo(6))
+		<-commits.turn
+		synctest.Wait()
+		require.True(t, p.settledUpTo(6))
+	})
+}
+
+// Such a commit states that no later message has run. After a restore, one that had would repeat its external calls.
+func TestNothingIsDeliveredWhileTheCommitSaysDrained(t *testing.T) {
+	t.Parallel()
+	for drained, room := range map[bool]int{false: 1, true: 0} {
+		p := &partitionReader{stream: newStream(Config{MaxUncommitted: 1}, "t", 0, 1, nil), generation: &generation{commits: &committer{}}}
+		p.checkpoints = &checkpoint.Tracker{}
+		var stored commitmeta.Commit
+		stored.Drained = drained
+		p.resume(stored)
+		require.Equal(t, room, p.window.Room())
+	}
+}
