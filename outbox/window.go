@@ -35,7 +35,7 @@ func (w *window) count(c *call) {
 	if testsOneTarget || waiting == 0 {
 		return
 	}
-	if c.entries[0].target.Shared {
+	if c.shared {
 		w.callParts += progress.FewEvents
 	} else {
 		w.callParts += min(waiting, progress.FewEvents)
