@@ -16,7 +16,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
-	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -236,26 +235,25 @@ func registerPublisher(app *ackafter.App, amqpURL, exchange string) error {
 	return nil
 }
 
-func TestMovedHandlerPublishesOneEvent(t *testing.T) {
+// Two tenants use one payment ID, so the receiver would skip an event whose ID were derived from that alone.
+func TestMovedHandlerPublishesOneEventPerMessage(t *testing.T) {
 	t.Parallel()
 	in, out := newQueue(t), newQueue(t)
 	s := newService(t)
 	require.NoError(t, registerPublisher(s.app, out.url, "amq.topic"))
-	topic, body := out.name+".booked", []byte("{}")
-	s.start(ackafter.Consumer{Source: in.source(), Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, p payment) error {
+	topic := out.name + ".booked"
+	publish := func(ctx context.Context, tx pgx.Tx, p payment) error {
+		body := consumer.MessageFrom(ctx).Body
 		headers := consumer.Headers{{Key: "content-type", Value: []byte("application/json")}}
-		return outbox.Write(ctx, tx, outbox.Event{ID: "booked-" + p.ID, Topic: topic, Key: fmt.Sprint(p.Account), Headers: headers, Body: body})
-	})})
-	in.send(status("p-1", 7, ""), status("p-1", 7, ""), status("p-2", 7, ""))
-	for _, id := range []string{"booked-p-1", "booked-p-2"} {
-		var delivery amqp.Delivery
-		poll.Until(t, id+" is published", func() (found bool) {
-			var err error
-			delivery, found, err = out.channel.Get(out.name, true)
-			require.NoError(t, err)
-			return found
-		})
-		require.Equal(t, id, delivery.MessageId)
-		require.Equal(t, "application/json", delivery.ContentType)
+		return outbox.Write(ctx, tx, outbox.Event{Topic: topic, Key: fmt.Sprint(p.Account), Headers: headers, Body: body})
 	}
+	scoped := idDecisionOf(t, "An ID that is unique only per tenant or type").configure
+	s.start(ackafter.Consumer{Source: in.source(), Handler: consumer.JSON(publish), Configure: scoped})
+	receiver := newService(t)
+	receiver.start(ackafter.Consumer{Source: out.source(), Handler: consumer.JSON(receiver.book)})
+
+	first := jsonMessage(payment{"p-1", 7, 1}, "tenant", "a")
+	in.send(first, first, jsonMessage(payment{"p-1", 7, 2}, "tenant", "b"), jsonMessage(payment{"p-2", 7, 3}, "tenant", "a"))
+	receiver.awaitEffect("3")
+	require.Equal(t, []string{"1", "2", "3"}, receiver.effects())
 }

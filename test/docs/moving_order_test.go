@@ -19,17 +19,16 @@ import (
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func accountKey(m *consumer.Message) []byte {
-	event, err := consumer.DecodeJSON[struct {
-		Account int64 `json:"account"`
-	}](m)
+	p, err := consumer.DecodeJSON[payment](m) // your handler's type
 	if err != nil {
 		return nil // the handler cannot decode it either, so it waits for an operator
 	}
-	return fmt.Append(nil, event.Account)
+	return fmt.Append(nil, p.Account)
 }
 
 // An obstacle delays the payout status "sent".
@@ -135,6 +134,22 @@ func TestEachOrderSurvivesAFailure(t *testing.T) {
 			}})
 			order := p.orderOf(topic, status("sent", 7, ""), status("confirmed", 7, ""), status("other", 8, ""))
 			require.Equal(t, []string{"other", "sent", "confirmed"}, order)
+		})
+		t.Run("in two partitions", func(t *testing.T) {
+			t.Parallel()
+			topic := kafkaTopic{kafkatest.New(t, kafkatest.Brokers(t), 2)}
+			p := newPayouts(t, handlerError)
+			p.start(ackafter.Consumer{Source: topic.source(), Handler: p.handler(), Configure: func(c *consumer.Config[pgx.Tx]) {
+				c.MessageID = paymentID
+				c.Key = accountKey
+			}})
+			for partition, name := range []string{"sent", "confirmed"} {
+				topic.Send(partition, string(status(name, 7, "").Body))
+				p.awaitRows(partition+1, "processed_messages")
+			}
+			p.repair()
+			p.awaitRetries()
+			require.Equal(t, []string{"sent", "confirmed"}, p.effects())
 		})
 	})
 
