@@ -4,8 +4,6 @@ import (
 	"maps"
 	"sync"
 	"time"
-
-	"github.com/ackafter/ackafter/internal/progress"
 )
 
 const (
@@ -17,7 +15,7 @@ const (
 	isolationTime = time.Minute
 )
 
-// isolatedKeys is the set of routing keys that must not share a channel, because a recent event
+// isolatedKeys is the set of routing keys that must not share a channel, because their last event
 // was not confirmed in time. A quorum queue without a majority can block its whole channel, and
 // separate channels are the only way to find it. The zero value is empty and safe for concurrent use.
 type isolatedKeys struct {
@@ -26,9 +24,6 @@ type isolatedKeys struct {
 }
 
 func (s *isolatedKeys) add(key string) { s.addUpTo(key, maxIsolated) }
-
-// renew records that key was slow again, if it is in the set.
-func (s *isolatedKeys) renew(key string) { s.addUpTo(key, 0) }
 
 // addUpTo renews key, or adds it if the set has fewer than limit keys.
 func (s *isolatedKeys) addUpTo(key string, limit int) {
@@ -43,19 +38,10 @@ func (s *isolatedKeys) addUpTo(key string, limit int) {
 	}
 }
 
-// release removes a key whose events were confirmed in time, unless it was slow within progress.MaxBusyTime. Its queue
-// may stall again, and a shared call would not give up while the late confirmations suggest a busy broker.
-// Half of the slots are never kept for that, because a blocked channel also puts healthy keys into the set.
-func (s *isolatedKeys) release(key string) {
+func (s *isolatedKeys) remove(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	since, known := s.since[key]
-	if !known {
-		return
-	}
-	if time.Since(since) >= progress.MaxBusyTime || len(s.since) > maxIsolated/2 {
-		delete(s.since, key)
-	}
+	delete(s.since, key)
 }
 
 func (s *isolatedKeys) contains(key string) bool {

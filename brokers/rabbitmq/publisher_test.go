@@ -159,6 +159,7 @@ func TestMissingConfirmationIsBackPressure(t *testing.T) {
 	}
 	require.Nil(t, p.Publish(ctx, ms[1:]), "the probe must use the next node")
 	require.False(t, p.Target(ms[0]).Shared)
+	require.True(t, p.Target(ms[1]).Shared)
 }
 
 func TestPublisherWaitsForOneSlowQueue(t *testing.T) {

@@ -18,8 +18,6 @@ import (
 const (
 	// StallTime is how long a call may go without progress before it is stalled.
 	StallTime = 2 * time.Second
-	// MaxBusyTime limits how long one late confirmation can hide a stuck queue.
-	MaxBusyTime = 10 * time.Second
 	// FewEvents is the number of unconfirmed events below which a call cannot overload a queue.
 	FewEvents = 32
 )
@@ -29,6 +27,8 @@ const (
 	promptDelay = 100 * time.Millisecond
 	// A confirmation after lateDelay shows that events wait for their turn in the broker.
 	lateDelay = time.Second
+	// maxBusyTime limits how long one late confirmation can hide a stuck queue.
+	maxBusyTime = 10 * time.Second
 )
 
 // Broker holds what all calls of one publisher have observed. The zero value is ready for concurrent use.
@@ -71,7 +71,7 @@ func (c *Call) Confirmed(sent time.Time) {
 		b.healthyUntil = now.Add(StallTime)
 	case c.lastDelay >= lateDelay:
 		// The events of other publishers may be next, and a longer delay means that there can be more of them.
-		b.busyUntil = later(b.busyUntil, now.Add(min(2*c.lastDelay, MaxBusyTime)))
+		b.busyUntil = later(b.busyUntil, now.Add(min(2*c.lastDelay, maxBusyTime)))
 	}
 }
 
