@@ -57,7 +57,11 @@ func (d *destination) newEvents(topic string, n, routes int) (events []outbox.Ev
 	defer d.mu.Unlock()
 	for range n {
 		key := d.written[topic] % cmp.Or(d.keys, defaultKeys)
-		e := outbox.Event{Topic: topic, Key: strconv.Itoa(key), Type: fmt.Sprint(topic, ".", key%routes), Body: fmt.Append(nil, len(d.events))}
+		route := key % routes
+		if d.alternates {
+			route = d.written[topic] % routes
+		}
+		e := outbox.Event{Topic: topic, Key: strconv.Itoa(key), Type: fmt.Sprint(topic, ".", route), Body: fmt.Append(nil, len(d.events))}
 		if d.via == viaLocal {
 			e.Destination = localDestination
 		}

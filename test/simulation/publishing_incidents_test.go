@@ -16,6 +16,7 @@ type publishingIncident struct {
 	keys          int           // ordering keys of each class of events; zero means defaultKeys
 	routes        int           // routing keys, subjects or receivers of the affected events
 	healthyRoutes int           // zero means defaultHealthyRoutes
+	alternates    bool          // the events of an ordering key have different routes
 
 	delay    time.Duration // of each confirmation
 	capacity int           // confirmations per second
@@ -54,6 +55,8 @@ func publishingIncidents() []publishingIncident {
 		{name: "publish-busy-users", backlog: 20_000, keys: 20_000, routes: 20_000, capacity: 150},
 		// The silence at the start makes the publisher give each routing key its own calls.
 		{name: "publish-busy-12", backlog: 15_000, keys: 15_000, routes: 12, capacity: 150, stuck: 3 * time.Second},
+		// Each ordering key alternates between routing keys, so every event needs a batch while those have their own calls.
+		{name: "publish-hiccup", backlog: 2000, keys: 5, routes: 3, alternates: true, stuck: 3 * time.Second},
 
 		// One queue is slow, beside healthy traffic.
 		{name: "publish-busy-1", backlog: 5000, routes: 1, capacity: 200, healthyRate: 50, lasts: 20 * time.Second},
