@@ -13,7 +13,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,24 +38,20 @@ type pooledApp struct {
 	t           *testing.T
 	db          *pgtest.DB // a direct connection
 	readAccount string
-	closes      atomic.Int32 // of connections from the app to PgBouncer
 }
 
-func newPooledApp(t *testing.T) *pooledApp {
+func newPooledApp(t *testing.T, mode pgx.QueryExecMode) *pooledApp {
 	t.Parallel()
 	a := &pooledApp{t: t, db: pgtest.New(t)}
-	a.db.MustExec(t, "create table %s.accounts (id int, name text); insert into %s.accounts values (1, ''); create table %s.ledger (id text)")
+	a.db.MustExec(t, `create table %s.accounts (id int, legacy int, balance int); insert into %s.accounts values (1, 0, 250);
+		create table %s.ledger (id text)`)
 	a.readAccount = a.db.SQL("select * from %s.accounts where id = $1")
 	var err error
 	a.App, err = ackafter.Open(t.Context(), ackafter.Config{
 		DatabaseURL: startSharingPgBouncer(t), Schema: a.db.Schema, Keep: 720 * time.Hour, SkipSignalHandling: true, Logger: slog.New(slog.DiscardHandler),
 		ConfigurePool: func(c *pgxpool.Config) {
 			c.MaxConns = 10
-			c.BeforeClose = func(conn *pgx.Conn) {
-				if conn.IsClosed() { // the pool also closes working connections that it no longer needs
-					a.closes.Add(1)
-				}
-			}
+			c.ConnConfig.DefaultQueryExecMode = mode
 		},
 	})
 	require.NoError(t, err)
@@ -80,11 +75,15 @@ func startSharingPgBouncer(t *testing.T) (url string) {
 	return bouncer.URL()
 }
 
+// book finds the balance by its column's name, as an ORM does.
 func (a *pooledApp) book(ctx context.Context, tx pgx.Tx, id string) error {
-	if _, err := tx.Exec(ctx, a.readAccount, 1); err != nil {
+	rows, _ := tx.Query(ctx, a.readAccount, 1)
+	account, err := pgx.CollectOneRow(rows, pgx.RowToMap)
+	if err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, a.db.SQL("insert into %s.ledger values ($1)"), id)
+	assert.EqualValues(a.t, 250, account["balance"])
+	_, err = tx.Exec(ctx, a.db.SQL("insert into %s.ledger values ($1)"), id)
 	return err
 }
 
@@ -126,41 +125,52 @@ func publishTo(broker *memory.Broker) func(id string) {
 	return func(id string) { broker.Publish(&consumer.Message{ID: id, Key: []byte(id), Time: time.Now()}) }
 }
 
-func TestAddedColumnHealsBehindPgBouncer(t *testing.T) {
+func TestPgBouncerInModeExecSurvivesMigrations(t *testing.T) {
+	requireWorkSurvives(t, pgx.QueryExecModeExec,
+		"alter table %s.accounts add note text",
+		"alter table %s.accounts drop legacy, add credit_limit int default 1000",
+		"alter table %s.accounts alter balance type bigint")
+}
+
+// The library's own statements name their columns.
+func TestPgBouncerSurvivesNewColumnsOfTheLibrary(t *testing.T) {
+	var migrations []string
+	for _, table := range []string{"outbox", "webhook_deliveries", "failed_messages", "processed_messages", "api_idempotency"} {
+		migrations = append(migrations, "alter table %s."+table+" add added text")
+	}
+	requireWorkSurvives(t, pgx.QueryExecModeCacheStatement, migrations...)
+}
+
+// requireWorkSurvives checks that each kind of work takes effect once, without a failure, before and after each migration.
+func requireWorkSurvives(t *testing.T, mode pgx.QueryExecMode, migrations ...string) {
 	t.Parallel()
 	for name, start := range map[string]func(*pooledApp) (send func(id string)){
-		"messages": func(a *pooledApp) func(string) {
-			broker := memory.New()
-			a.consume(broker, a.handle, noRetries)
-			return publishTo(broker)
-		},
+		"messages":        startPooledMessages,
 		"delayed retries": startPooledRetries,
 		"commands":        startPooledCommands,
 		"webhooks":        startPooledWebhooks,
 		"requests":        startPooledRequests,
 	} {
 		t.Run(name, func(t *testing.T) {
-			const each = 100
-			a := newPooledApp(t)
+			const each = 20
+			a := newPooledApp(t, mode)
 			send := start(a)
-			for _, id := range ids("before", each) {
-				send(id)
+			for round, migration := range append([]string{"select"}, migrations...) {
+				a.prepareEverywhere()
+				a.db.MustExec(t, migration)
+				for _, id := range ids(fmt.Sprint("round ", round), each) {
+					send(id)
+				}
+				a.awaitBooked((round + 1) * each)
 			}
-			a.awaitBooked(each)
-			a.prepareEverywhere()
-			for _, table := range []string{"accounts", "outbox", "webhook_deliveries", "failed_messages", "processed_messages", "api_idempotency"} {
-				a.db.MustExec(t, "alter table %s."+table+" add column added text")
-			}
-			before := a.closes.Load()
-			for _, id := range ids("after", each) {
-				send(id)
-			}
-			a.awaitBooked(2 * each)
-			closes := int(a.closes.Load() - before)
-			t.Log("closed connections:", closes)
-			require.LessOrEqual(t, closes, sharingPoolSize, "one for each server connection")
 		})
 	}
+}
+
+func startPooledMessages(a *pooledApp) (send func(id string)) {
+	broker := memory.New()
+	a.consume(broker, a.handle, noRetries)
+	return publishTo(broker)
 }
 
 // startPooledRetries books each message in its third attempt. After a delayed retry has failed, the next one has a lease.
@@ -203,66 +213,56 @@ func startPooledWebhooks(a *pooledApp) (send func(id string)) {
 	}
 }
 
-// startPooledRequests has a handler that reports only a status, and a client that repeats a request.
 func startPooledRequests(a *pooledApp) (send func(id string)) {
+	return func(id string) { require.NoError(a.t, a.request(id)) }
+}
+
+func (a *pooledApp) request(id string) error {
 	keys, err := a.Keys(idempotency.Config{})
 	require.NoError(a.t, err)
-	failures := 0
-	return func(id string) {
-		for {
-			answer, err := keys.Do(a.t.Context(), idempotency.Call{Tenant: "shop", Operation: "pay", Key: id},
-				func(ctx context.Context, tx pgx.Tx) (idempotency.Answer, error) {
-					if a.book(ctx, tx, id) != nil {
-						return idempotency.Answer{Status: http.StatusInternalServerError}, nil
-					}
-					return idempotency.Answer{Status: http.StatusOK}, nil
-				})
-			if err == nil && answer.Status == http.StatusOK {
-				return
-			}
-			if err != nil {
-				require.ErrorIs(a.t, err, idempotency.ErrUnavailable)
-			}
-			failures++
-			require.LessOrEqual(a.t, failures, 10+sharingPoolSize, "one for each connection of the app and of PgBouncer")
-		}
-	}
+	call := idempotency.Call{Tenant: "shop", Operation: "pay", Key: id}
+	_, err = keys.Do(a.t.Context(), call, func(ctx context.Context, tx pgx.Tx) (idempotency.Answer, error) {
+		return idempotency.Answer{Status: http.StatusOK}, a.book(ctx, tx, id)
+	})
+	return err
 }
 
-// Each message changes the result of the same SQL, so new server connections do not help.
-func TestLastingStalePlanClosesFewPgBouncerConnections(t *testing.T) {
-	a := newPooledApp(t)
-	var attempts atomic.Int32
-	broker := memory.New()
-	a.consume(broker, func(ctx context.Context, tx pgx.Tx, _ *consumer.Message) error {
-		const read = "select * from changing"
-		attempt := attempts.Add(1)
-		_, err := tx.Exec(ctx, "create temp table changing (id int)")
-		if err == nil {
-			_, err = tx.Prepare(ctx, fmt.Sprint("first", attempt), read)
-		}
-		if err == nil {
-			_, err = tx.Exec(ctx, "alter table changing add column added text")
-		}
-		if err == nil {
-			_, err = tx.Prepare(ctx, fmt.Sprint("again", attempt), read)
-		}
-		return err
-	}, nil)
-	began := time.Now()
-	for _, id := range ids("", 500) {
-		publishTo(broker)(id)
+const stalePlanAdvice = "a migration has changed the result of a prepared statement; .*default_query_exec_mode=exec"
+
+func TestPgBouncerNamesTheRemedyOfAnAddedColumn(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*pooledApp) (send func(id string)){"messages": startPooledMessages, "commands": startPooledCommands} {
+		t.Run(name, func(t *testing.T) {
+			a := newPooledApp(t, pgx.QueryExecModeCacheStatement)
+			a.prepareEverywhere()
+			a.db.MustExec(t, "alter table %s.accounts add note text")
+			start(a)("stale")
+			poll.Equal(t, "the messages that are set aside with the remedy", 1, func() int {
+				return a.db.Int(t, "select count(*) from %s.failed_messages where error ~ $1", stalePlanAdvice)
+			})
+
+			a.reconnect()
+			a.db.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
+			a.awaitBooked(1)
+		})
 	}
-	poll.Until(t, "many stale plans", func() bool { return attempts.Load() >= 300 })
-	closes := int(a.closes.Load())
-	t.Log("closed connections:", closes)
-	require.GreaterOrEqual(t, closes, 100)
-	require.LessOrEqual(t, closes, 100*int(1+time.Since(began)/time.Minute))
+	t.Run("requests", func(t *testing.T) {
+		a := newPooledApp(t, pgx.QueryExecModeCacheStatement)
+		a.prepareEverywhere()
+		a.db.MustExec(t, "alter table %s.accounts add note text")
+		for range 2 * sharingPoolSize {
+			require.Regexp(t, stalePlanAdvice, a.request("stale"))
+		}
+
+		a.reconnect()
+		require.NoError(t, a.request("stale"))
+		a.awaitBooked(1)
+	})
 }
 
-// The manual prescribes RECONNECT and a restart, because no error shows that a parameter's type is outdated.
+// No error shows that a parameter's type is outdated.
 func TestWidenedColumnNeedsReconnectOfPgBouncer(t *testing.T) {
-	a := newPooledApp(t)
+	a := newPooledApp(t, pgx.QueryExecModeCacheStatement)
 	insert := func(id int64) error {
 		_, err := a.Pool().Exec(t.Context(), a.db.SQL("insert into %s.accounts (id) values ($1)"), id)
 		return err
@@ -274,13 +274,18 @@ func TestWidenedColumnNeedsReconnectOfPgBouncer(t *testing.T) {
 	a.Pool().Reset()
 	require.ErrorContains(t, insert(1<<33), "int4")
 
+	a.reconnect()
+	require.NoError(t, insert(1<<33))
+}
+
+// reconnect replaces the connections of PgBouncer and of the app, like RECONNECT between a stop and a start.
+func (a *pooledApp) reconnect() {
 	config := a.Pool().Config().ConnConfig
 	config.Database = "pgbouncer"
-	console, err := pgx.ConnectConfig(t.Context(), config)
-	require.NoError(t, err)
-	defer console.Close(t.Context())
-	_, err = console.Exec(t.Context(), "RECONNECT")
-	require.NoError(t, err)
+	console, err := pgx.ConnectConfig(a.t.Context(), config)
+	require.NoError(a.t, err)
+	defer console.Close(a.t.Context())
+	_, err = console.Exec(a.t.Context(), "RECONNECT")
+	require.NoError(a.t, err)
 	a.Pool().Reset()
-	require.NoError(t, insert(1<<33))
 }

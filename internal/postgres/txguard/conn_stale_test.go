@@ -2,7 +2,6 @@ package txguard_test
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -19,7 +18,7 @@ func (f fixture) runAfterMigration(t *testing.T, handle func(context.Context, pg
 	ctx := t.Context()
 	pooled, err := f.pool.Acquire(ctx)
 	require.NoError(t, err)
-	conn := txguard.Conn{Config: txguard.Config{Pool: f.pool, CleanupTimeout: time.Minute, StaleCloses: &txguard.CloseLimit{}}, Pooled: pooled}
+	conn := txguard.Conn{Config: txguard.Config{Pool: f.pool, CleanupTimeout: time.Minute}, Pooled: pooled}
 	defer conn.Release()
 	defer conn.Rollback(ctx)
 	_, err = pooled.Conn().Prepare(ctx, "old", "select * from ledger where cents = $1")
@@ -32,7 +31,7 @@ func (f fixture) runAfterMigration(t *testing.T, handle func(context.Context, pg
 func requireStalePlan(t *testing.T, err error) {
 	t.Helper()
 	require.ErrorIs(t, err, consumer.ErrContention)
-	require.Regexp(t, "^a migration has changed .*RECONNECT.*cached plan", err.Error())
+	require.Regexp(t, "^a migration has changed .*default_query_exec_mode=exec.*cached plan", err.Error())
 	require.NotRegexp(t, "contention|lock", err.Error())
 }
 
@@ -45,7 +44,7 @@ func TestStalePlanKeepsADirectConnection(t *testing.T) {
 
 // EXECUTE refers to an older statement, as PgBouncer does, so preparing it fails in the same way.
 // make test-versions has tests with a real PgBouncer.
-func TestStalePlanInAPoolerClosesTheConnection(t *testing.T) {
+func TestStalePlanInAPoolerNamesItsCause(t *testing.T) {
 	t.Parallel()
 	const sql = "execute old (1)"
 	query := func(ctx context.Context, tx pgx.Tx) error { return tx.QueryRow(ctx, sql).Scan(nil, nil) }
@@ -60,15 +59,11 @@ func TestStalePlanInAPoolerClosesTheConnection(t *testing.T) {
 		"savepoint": func(ctx context.Context, tx pgx.Tx) error {
 			return pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return query(ctx, tx) })
 		},
-		"hidden": func(ctx context.Context, tx pgx.Tx) error {
-			_ = query(ctx, tx)
-			return errors.New("internal error")
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			res, err := newFixture(t, pgx.QueryExecModeCacheStatement).runAfterMigration(t, handle)
 			requireStalePlan(t, err)
-			require.False(t, res.Held)
+			require.True(t, res.Held, "a new server connection could make other clients misread their rows")
 		})
 	}
 }
