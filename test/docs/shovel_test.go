@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -58,12 +59,20 @@ func TestShovelReturnsDeadLettersWithTheirRoutingKeys(t *testing.T) {
 	sh := shell{t, dir}
 	commands := blocksOf(t, "docs/rabbitmq.md", "Replaying messages", "sh")[0]
 	environment := rabbitMQToolsEnvironment(t, dir)
+	runCommands := func() error {
+		c := sh.run(commands, environment...)
+		select { // each tool starts an Erlang VM, so on a busy machine they can exceed the timeout of Wait
+		case <-c.Exited():
+		case <-time.After(5 * time.Minute):
+		}
+		return c.Wait()
+	}
 	require.NoError(t, declareExchange(broker.URL(), "billing.back", amqp.ExchangeFanout))
-	require.Error(t, sh.run(commands, environment...).Wait(), "without a binding")
+	require.Error(t, runCommands(), "without a binding")
 	require.Equal(t, payments, deadLetters())
 
 	require.NoError(t, ch.QueueBind("orders", "", "billing.back", false, nil))
-	sh.run(commands, environment...).wait()
+	require.NoError(t, runCommands())
 	s.awaitRows(payments, "processed_messages")
 	require.Equal(t, payments, s.rows("handled where id ~ '^p-'"))
 	require.Zero(t, deadLetters())
