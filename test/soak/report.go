@@ -44,8 +44,9 @@ type Restart struct {
 	To     float64 `json:"to"` // when it responded again
 }
 
-// Trend compares the medians at the start and the end of the load. Single samples mislead: a
-// disconnected worker has few goroutines, and one that took over partitions has many.
+// Trend compares the 90th percentiles at the start and the end of the load. The maximum would count a
+// brief peak. The median would depend on chance, because a worker is disconnected for about half of
+// the time, and then has a third fewer goroutines.
 type Trend struct {
 	First float64 `json:"first"`
 	Last  float64 `json:"last"`
@@ -57,7 +58,7 @@ type point struct{ at, value float64 }
 // trendOf skips the first tenth of the load as warm-up. It compares the following fifth with the last
 // fifth and the time after the load.
 func trendOf(points []point, seconds float64) Trend {
-	median := func(from, to float64) float64 {
+	percentile90 := func(from, to float64) float64 {
 		values := []float64{0}
 		for _, p := range points {
 			if p.at >= from && p.at <= to {
@@ -65,9 +66,9 @@ func trendOf(points []point, seconds float64) Trend {
 			}
 		}
 		slices.Sort(values)
-		return values[len(values)/2]
+		return values[len(values)*9/10]
 	}
-	return Trend{First: median(0.1*seconds, 0.3*seconds), Last: median(0.8*seconds, math.Inf(1))}
+	return Trend{First: percentile90(0.1*seconds, 0.3*seconds), Last: percentile90(0.8*seconds, math.Inf(1))}
 }
 
 // grows reports whether the increase exceeds normal variation.

@@ -62,6 +62,24 @@ func TestTrend(t *testing.T) {
 	require.True(t, trendOf(leak, 600).grows())
 }
 
+// A worker that spends less time disconnected at the end than at the start has no leak.
+func TestTrendIgnoresTheTimeWithoutPartitions(t *testing.T) {
+	t.Parallel()
+	var points []point
+	for second := range 600 {
+		disconnected := 6 // seconds of each ten
+		if second >= 300 {
+			disconnected = 4
+		}
+		goroutines := 38.0
+		if second%10 < disconnected {
+			goroutines = 24
+		}
+		points = append(points, point{float64(second), goroutines})
+	}
+	require.Equal(t, Trend{First: 38, Last: 38}, trendOf(points, 600))
+}
+
 func TestReportIsWritten(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
