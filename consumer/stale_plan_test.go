@@ -27,6 +27,7 @@ func TestStalePlanIsNotLoggedAsALock(t *testing.T) {
 		f.start()
 		f.finish()
 		require.Empty(t, f.log.with("message held up by other transactions: look for one that holds a lock"))
+		require.Len(t, f.log.with("message held up by a statement from before a migration"), 1, "with a backlog, the failed attempt comes late")
 		failed := f.log.with("attempt failed")
 		require.Len(t, failed, 1)
 		require.Contains(t, failed[0]["error"], "a migration")
