@@ -235,7 +235,7 @@ func (s settings) warn(p consumer.Plan) {
 	}
 	if s.pooler && s.prepares {
 		p.Warn("the connection goes through a pooler, and pgx uses prepared statements: if the pooler cannot support them " +
-			"(PgBouncer before 1.21, or with max_prepared_statements = 0), set default_query_exec_mode=cache_describe")
+			"(PgBouncer before 1.21, or with max_prepared_statements = 0), set default_query_exec_mode=exec")
 	}
 }
 

@@ -32,7 +32,7 @@ func TestPgBouncer(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, bouncer.Close()) })
 	t.Run("modes", func(t *testing.T) {
 		for _, mode := range []pgx.QueryExecMode{
-			pgx.QueryExecModeCacheDescribe, pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol,
+			pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol,
 		} {
 			t.Run(mode.String(), func(t *testing.T) { // one after the other, or they would wait for each other's connections
 				exerciseMode(t, poolOn(t, bouncer.URL(), mode), mode)
@@ -45,9 +45,7 @@ func TestPgBouncer(t *testing.T) {
 	p := plan
 	p.Warn = func(problem string) { warned = problem }
 	for mode, want := range map[pgx.QueryExecMode]string{
-		pgx.QueryExecModeCacheDescribe:  "",
-		pgx.QueryExecModeExec:           "",
-		pgx.QueryExecModeCacheStatement: "default_query_exec_mode=cache_describe",
+		pgx.QueryExecModeExec: "", pgx.QueryExecModeCacheStatement: "default_query_exec_mode=exec",
 	} {
 		warned = ""
 		b := fixtureOn(t, poolOn(t, bouncer.URL(), pgx.QueryExecModeExec), inbox.Config{})

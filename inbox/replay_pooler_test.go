@@ -21,7 +21,7 @@ func TestBatchBehindAPoolerIdentifiesItsServerOnce(t *testing.T) {
 	bouncer, err := servers.StartPgBouncer(b.ctx, t.TempDir(), pgtest.URL(t), servers.PgBouncerConfig{})
 	servers.Require(t, err)
 	t.Cleanup(func() { require.NoError(t, bouncer.Close()) })
-	pc, err := pgxpool.ParseConfig(bouncer.URL() + "&default_query_exec_mode=cache_describe")
+	pc, err := pgxpool.ParseConfig(bouncer.URL() + "&default_query_exec_mode=exec")
 	require.NoError(t, err)
 	var sent pgtest.Traffic
 	sent.Watch(pc)

@@ -25,7 +25,7 @@ func TestTimeoutBehindAFullPoolerNamesItsSetting(t *testing.T) {
 	bouncer, err := servers.StartPgBouncer(t.Context(), t.TempDir(), pgtest.URL(t), servers.PgBouncerConfig{PoolSize: 1})
 	servers.Require(t, err)
 	t.Cleanup(func() { require.NoError(t, bouncer.Close()) })
-	pool, err := pgxpool.New(t.Context(), bouncer.URL()+"&default_query_exec_mode=cache_describe")
+	pool, err := pgxpool.New(t.Context(), bouncer.URL()+"&default_query_exec_mode=exec")
 	require.NoError(t, err)
 	defer pool.Close()
 	var log strings.Builder

@@ -50,7 +50,7 @@ func newPooledApp(t *testing.T, mode pgx.QueryExecMode) *pooledApp {
 	a.App, err = ackafter.Open(t.Context(), ackafter.Config{
 		DatabaseURL: startSharingPgBouncer(t), Schema: a.db.Schema, Keep: 720 * time.Hour, SkipSignalHandling: true, Logger: slog.New(slog.DiscardHandler),
 		ConfigurePool: func(c *pgxpool.Config) {
-			c.MaxConns = appPoolSize
+			c.MaxConns = 10
 			c.ConnConfig.DefaultQueryExecMode = mode
 		},
 	})
@@ -58,9 +58,6 @@ func newPooledApp(t *testing.T, mode pgx.QueryExecMode) *pooledApp {
 	t.Cleanup(a.Close)
 	return a
 }
-
-// appPoolSize is the number of a pooledApp's connections to PgBouncer.
-const appPoolSize = 10
 
 // sharingPoolSize is the number of server connections of startSharingPgBouncer.
 const sharingPoolSize = 4
@@ -128,11 +125,23 @@ func publishTo(broker *memory.Broker) func(id string) {
 	return func(id string) { broker.Publish(&consumer.Message{ID: id, Key: []byte(id), Time: time.Now()}) }
 }
 
-func TestPgBouncerInModeCacheDescribeSurvivesMigrations(t *testing.T) {
-	requireWorkSurvives(t, pgx.QueryExecModeCacheDescribe,
+func TestPgBouncerInModeExecSurvivesMigrations(t *testing.T) {
+	requireWorkSurvives(t, pgx.QueryExecModeExec,
 		"alter table %s.accounts add note text",
 		"alter table %s.accounts drop legacy, add credit_limit int default 1000",
 		"alter table %s.accounts alter balance type bigint")
+}
+
+func TestPgBouncerSurvivesMigrationsIfAQueryNamesItsColumns(t *testing.T) {
+	a := newPooledApp(t, pgx.QueryExecModeCacheStatement)
+	a.readAccount = a.db.SQL("select id, balance from %s.accounts where id = $1")
+	a.prepareEverywhere()
+	a.db.MustExec(t, "alter table %s.accounts drop legacy, add note text, add credit_limit int default 1000")
+	send := startPooledMessages(a)
+	for _, id := range ids("", 20) {
+		send(id)
+	}
+	a.awaitBooked(20)
 }
 
 // The library's own statements name their columns.
@@ -144,7 +153,7 @@ func TestPgBouncerSurvivesNewColumnsOfTheLibrary(t *testing.T) {
 	requireWorkSurvives(t, pgx.QueryExecModeCacheStatement, migrations...)
 }
 
-// requireWorkSurvives checks that each kind of work takes effect once, without a failed attempt, before and after each migration.
+// requireWorkSurvives checks that each kind of work takes effect once, without a failure, before and after each migration.
 func requireWorkSurvives(t *testing.T, mode pgx.QueryExecMode, migrations ...string) {
 	t.Parallel()
 	for name, start := range map[string]func(*pooledApp) (send func(id string)){
@@ -158,8 +167,8 @@ func requireWorkSurvives(t *testing.T, mode pgx.QueryExecMode, migrations ...str
 			const each = 20
 			a := newPooledApp(t, mode)
 			send := start(a)
-			a.prepareEverywhere()
 			for round, migration := range append([]string{"select"}, migrations...) {
+				a.prepareEverywhere()
 				a.db.MustExec(t, migration)
 				for _, id := range ids(fmt.Sprint("round ", round), each) {
 					send(id)
@@ -216,15 +225,8 @@ func startPooledWebhooks(a *pooledApp) (send func(id string)) {
 	}
 }
 
-// startPooledRequests retries as a client does, because each connection can meet one stale plan, also without PgBouncer.
 func startPooledRequests(a *pooledApp) (send func(id string)) {
-	return func(id string) {
-		err := a.request(id)
-		for retries := 0; errors.Is(err, consumer.ErrContention) && retries < appPoolSize; retries++ {
-			err = a.request(id)
-		}
-		require.NoError(a.t, err)
-	}
+	return func(id string) { require.NoError(a.t, a.request(id)) }
 }
 
 func (a *pooledApp) request(id string) error {
@@ -237,7 +239,7 @@ func (a *pooledApp) request(id string) error {
 	return err
 }
 
-const stalePlanAdvice = "a migration has changed the result of a prepared statement; .*default_query_exec_mode=cache_describe"
+const stalePlanAdvice = "a migration has changed the result of a prepared statement; .*RECONNECT"
 
 func TestPgBouncerNamesTheRemedyOfAnAddedColumn(t *testing.T) {
 	t.Parallel()
@@ -286,35 +288,6 @@ func TestWidenedColumnNeedsReconnectOfPgBouncer(t *testing.T) {
 
 	a.reconnect()
 	require.NoError(t, insert(1<<33))
-}
-
-func TestPgBouncerInModeCacheDescribeLearnsAWidenedColumn(t *testing.T) {
-	a := newPooledApp(t, pgx.QueryExecModeCacheDescribe)
-	insert := func(id int64) error {
-		_, err := a.Pool().Exec(t.Context(), a.db.SQL("insert into %s.accounts (id) values ($1)"), id)
-		return err
-	}
-	for range 2 * sharingPoolSize {
-		require.NoError(t, insert(2))
-	}
-	a.db.MustExec(t, "alter table %s.accounts alter id type bigint")
-	err := insert(1 << 33)
-	for retries := 0; err != nil && retries < appPoolSize; retries++ { // each connection can fail once
-		err = insert(1 << 33)
-	}
-	require.NoError(t, err)
-}
-
-// A working service must be able to adopt the advised mode. In the mode exec, the key would match no row,
-// the date would be the previous day, and the map would be rejected.
-func TestPgBouncerInModeCacheDescribeKeepsTheParameters(t *testing.T) {
-	a := newPooledApp(t, pgx.QueryExecModeCacheDescribe)
-	a.db.MustExec(t, "create table %s.orders (id text, day date, details jsonb); insert into %s.orders (id) values ('o-1')")
-	afterMidnight := time.Date(2026, time.March, 2, 0, 30, 0, 0, time.FixedZone("", 2*60*60))
-	_, err := a.Pool().Exec(t.Context(), a.db.SQL("update %s.orders set day = $2, details = $3 where id = $1"),
-		[]byte("o-1"), afterMidnight, map[string]int{"cents": 250})
-	require.NoError(t, err)
-	require.Equal(t, 1, a.db.Int(t, "select count(*) from %s.orders where day = '2026-03-02' and details->>'cents' = '250'"))
 }
 
 // reconnect replaces the connections of PgBouncer and of the app, like RECONNECT between a stop and a start.

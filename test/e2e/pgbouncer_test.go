@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -19,7 +20,7 @@ const bouncerPool = 3
 func TestThroughPgBouncerInTransactionMode(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]pgx.QueryExecMode{
-		"cache_describe": pgx.QueryExecModeCacheDescribe, "exec": pgx.QueryExecModeExec, "simple_protocol": pgx.QueryExecModeSimpleProtocol,
+		"exec": pgx.QueryExecModeExec, "simple_protocol": pgx.QueryExecModeSimpleProtocol,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -49,6 +50,26 @@ func throughPgBouncer(t *testing.T, mode pgx.QueryExecMode) {
 	fx.requireEffects(all...)
 	fx.q.requireReady(0)
 	requireNoSessionState(ctx, t, bouncer.URL(), fx.databaseURL)
+}
+
+// The manual warns of these differences, for those who need the mode exec behind a pooler.
+func TestModeExecIgnoresTheTypesOfColumns(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	holds := func(mode pgx.QueryExecMode, condition string, parameter any) (result bool) {
+		err := db.QueryRow(t.Context(), "select "+condition, mode, parameter).Scan(&result)
+		return err == nil && result
+	}
+	for condition, parameter := range map[string]any{
+		"'o-1'::text = $1":             []byte("o-1"),
+		"'2026-03-02'::date = $1":      time.Date(2026, time.March, 2, 0, 30, 0, 0, time.FixedZone("", 2*60*60)),
+		`'{"cents": 250}'::jsonb = $1`: map[string]int{"cents": 250},
+		`'{"Cents": 250}'::jsonb = $1`: struct{ Cents int }{250},
+	} {
+		require.True(t, holds(pgx.QueryExecModeCacheStatement, condition, parameter), condition)
+		require.False(t, holds(pgx.QueryExecModeExec, condition, parameter), condition)
+	}
+	require.True(t, holds(pgx.QueryExecModeExec, "'o-1'::text = $1", "o-1"))
 }
 
 // sessionState is what a worker could leave behind on a connection.

@@ -137,7 +137,7 @@ func TestFeaturesWorkBehindPgBouncer(t *testing.T) {
 	})
 	servers.Require(t, err)
 	t.Cleanup(func() { require.NoError(t, bouncer.Close()) })
-	for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeCacheDescribe, pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol} {
+	for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol} {
 		t.Run(mode.String(), func(t *testing.T) { exerciseFeatures(t, poolOn(t, bouncer.URL(), mode)) })
 	}
 }

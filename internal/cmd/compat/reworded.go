@@ -64,7 +64,6 @@ func rewordedTexts() *strings.Replacer {
 		"The retry has succeeded, unless", "The retry has succeeded.",
 		"running already", "already running",
 		"make the source with Queue or New", "create the source with Queue or New",
-		`CacheStatement: "default_query_exec_mode=exec"`, `CacheStatement: "default_query_exec_mode=cache_describe"`,
 	)
 }
 

@@ -16,7 +16,7 @@ import (
 type stalePlanError struct{ err error }
 
 func (e *stalePlanError) Error() string {
-	return fmt.Sprintf("%v; if that persists, restart the app, and behind PgBouncer add default_query_exec_mode=cache_describe to its URL "+
+	return fmt.Sprintf("%v; if that persists, restart the app; behind PgBouncer, stop every replica first, and run RECONNECT on its console "+
 		"(docs/deploying.md#pgbouncer): %v", recovery.ErrStalePlan, e.err)
 }
 

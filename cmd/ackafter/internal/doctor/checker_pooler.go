@@ -31,7 +31,7 @@ func (c *checker) pooler(ctx context.Context) error {
 	case !tracked && !sharesBackends(ctx, conn, pid):
 		c.addf(OK, "probably session pooling")
 	case !tracked && conn.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement:
-		c.addf(Problem, "transaction pooling without support for prepared statements: add default_query_exec_mode=cache_describe "+
+		c.addf(Problem, "transaction pooling without support for prepared statements: add default_query_exec_mode=exec "+
 			"to the workers' connection string, or set max_prepared_statements (PgBouncer 1.21)")
 	default:
 		c.addf(OK, "transaction pooling; prepared statements are disabled or supported")

@@ -105,7 +105,7 @@ func TestPgBouncer(t *testing.T) {
 		require.Contains(t, report(t, d), want)
 	}
 	address := bouncer(t, "transaction")
-	d.Pool = connect(t, address, func(c *pgx.ConnConfig) { c.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe })
+	d.Pool = connect(t, address, func(c *pgx.ConnConfig) { c.DefaultQueryExecMode = pgx.QueryExecModeExec })
 	require.Contains(t, report(t, d), "ok pooler: transaction pooling")
 
 	// Support for prepared statements depends on PgBouncer's version, so compare the finding with a real
