@@ -31,6 +31,21 @@ type positionTx interface {
 	VerdictByPosition() Verdict
 }
 
+// conflictTx is the Tx of a batch that notices conflicts with other transactions. Package inbox implements it.
+type conflictTx interface {
+	// Conflict returns an error that wraps ErrContention if a statement of the batch has conflicted, even if its
+	// handler has recovered with a savepoint. The batch cannot commit then.
+	Conflict() error
+}
+
+// conflictOf returns the result of conflictTx.Conflict, or nil if tx lacks that method.
+func conflictOf[Tx any](tx Tx) error {
+	if t, ok := any(tx).(conflictTx); ok {
+		return t.Conflict()
+	}
+	return nil
+}
+
 // unroutedLister is the Stream of one shard of a Splitter.
 type unroutedLister interface {
 	// unrouted returns the messages for which the route function has found no shard.
