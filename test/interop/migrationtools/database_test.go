@@ -2,23 +2,22 @@ package migrationtools
 
 import (
 	"context"
-	"crypto/rand"
 	"database/sql"
-	"strings"
+	"net/url"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/servicetest"
 )
 
 // golang-migrate reads the next file ahead, and leaves that goroutine behind when a file fails.
 func TestMain(m *testing.M) {
+	registerOwnMigrations()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/golang-migrate/migrate/v4.(*Migration).Buffer"))
 }
 
@@ -29,38 +28,17 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// newDatabase makes a database for one test, since the tools keep their own tables in the schema public.
-func newDatabase(t *testing.T) *pgx.ConnConfig {
+// toolConnection returns the settings with which the guide connects a tool.
+func toolConnection(t *testing.T, s *servicetest.Service) *pgx.ConnConfig {
 	t.Helper()
-	url := servers.RequireShared(t, "DATABASE_URL")
-	cfg, err := pgx.ParseConfig(url)
+	address, err := url.Parse(s.URL)
 	require.NoError(t, err)
-	name := "tools_" + strings.ToLower(rand.Text())
-	admin := func(sql string) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), time.Minute)
-		defer cancel()
-		conn, err := pgx.ConnectConfig(ctx, cfg)
-		require.NoError(t, err)
-		_, err = conn.Exec(ctx, sql)
-		require.NoError(t, err)
-		require.NoError(t, conn.Close(ctx))
-	}
-	admin("create database " + name)
-	t.Cleanup(func() { admin("drop database " + name + " with (force)") })
-	own := cfg.Copy()
-	own.Database = name
-	return own
-}
-
-func pool(t *testing.T, database *pgx.ConnConfig) *pgxpool.Pool {
-	t.Helper()
-	cfg, err := pgxpool.ParseConfig("")
+	query := address.Query()
+	query.Set("lock_timeout", inGuide(t, "Add `lock_timeout=(\\w+)` to the URL"))
+	address.RawQuery = query.Encode()
+	config, err := pgx.ParseConfig(address.String())
 	require.NoError(t, err)
-	cfg.ConnConfig = database.Copy()
-	p, err := pgxpool.NewWithConfig(t.Context(), cfg)
-	require.NoError(t, err)
-	t.Cleanup(p.Close)
-	return p
+	return config
 }
 
 func withSQL(database *pgx.ConnConfig, do func(*sql.DB) error) error {

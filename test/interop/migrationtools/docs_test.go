@@ -1,21 +1,16 @@
 package migrationtools
 
 import (
-	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
-	"github.com/ackafter/ackafter/migrations"
+	"github.com/ackafter/ackafter/internal/testutil/servicetest"
 )
 
 // Each Go snippet of the guide is code of a test or an example, word for word but for the indentation.
@@ -40,22 +35,14 @@ func TestTheGuideShowsCodeThatRuns(t *testing.T) {
 	}
 }
 
-func TestTheGuidesCommandForPsqlMakesEverything(t *testing.T) {
-	t.Parallel()
-	database := newDatabase(t)
-	address, err := url.Parse(pgtest.URL(t))
-	require.NoError(t, err)
-	address.Path = database.Database
+// inGuide returns the first group of a pattern's first match in the guide.
+func inGuide(t *testing.T, pattern string) string {
+	t.Helper()
 	guide, err := os.ReadFile("../../../docs/migrations.md")
 	require.NoError(t, err)
-
-	servers.RequireProgram(t, "psql")
-	cmd := exec.CommandContext(testContext(t), "/bin/sh", "-c", regexp.MustCompile(`(?m)^for file in .*psql.*$`).FindString(string(guide)))
-	cmd.Dir, cmd.Env = "../../..", append(os.Environ(), "DATABASE_URL="+address.String())
-	out, err := cmd.CombinedOutput()
-
-	require.NoError(t, err, "%s", out)
-	requireEverything(t, pool(t, database), "")
+	match := regexp.MustCompile(pattern).FindSubmatch(guide)
+	require.NotNil(t, match, "the guide does not have %s", pattern)
+	return string(match[1])
 }
 
 func withoutIndent(text string) string {
@@ -64,43 +51,36 @@ func withoutIndent(text string) string {
 
 func TestTheGuidesCommandForABusyTableOutwaitsARequest(t *testing.T) {
 	t.Parallel()
-	servers.RequireProgram(t, "psql")
-	ctx, database := testContext(t), newDatabase(t)
-	db := pool(t, database)
-	address, err := url.Parse(pgtest.URL(t))
-	require.NoError(t, err)
-	address.Path = database.Database
-	guide, err := os.ReadFile("../../../docs/migrations.md")
-	require.NoError(t, err)
-	const blocked = "../../../migrations/features/030_steps_uses.sql"
-	files, err := filepath.Glob("../../../migrations/sql/*.sql")
-	require.NoError(t, err)
-	features, err := filepath.Glob("../../../migrations/features/*.sql")
-	require.NoError(t, err)
-	for _, file := range append(files, features[:slices.Index(features, blocked)]...) {
-		text, err := os.ReadFile(file)
-		require.NoError(t, err)
-		up, _, _ := strings.Cut(string(text), "---- create above")
-		_, err = db.Exec(ctx, up)
-		require.NoError(t, err, file)
-	}
-	request, err := db.Begin(ctx)
-	require.NoError(t, err)
-	defer func() { _ = request.Rollback(ctx) }()
-	_, err = request.Exec(ctx, "select from ackafter.api_idempotency")
-	require.NoError(t, err)
+	s := beforeUpgrade(t, tools()["tern"], servicetest.Schema)
+	request := readRequests(t, s)
 
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", regexp.MustCompile(`(?m)^sed .*lock_timeout.*$`).FindString(string(guide)))
-	cmd.Env = append(os.Environ(), "DATABASE_URL="+address.String(), "file="+blocked)
+	cmd := s.Shell(inGuide(t, "(?s)## Busy tables.*?```sh\n(.*?)```"))
+	cmd.Env = append(cmd.Env, "file=../../../migrations/features/030_steps_uses.sql")
+	cmd.Stderr = t.Output()
 	require.NoError(t, cmd.Start())
 	poll.Until(t, "psql has waited for longer than a migration does", func() bool {
-		const sql = `select from pg_stat_activity where datname = current_database() and wait_event = 'relation' and query_start < now() - interval '2s'`
-		tag, err := db.Exec(ctx, sql)
-		return err == nil && tag.RowsAffected() == 1
+		return len(s.Strings(`select query from pg_stat_activity
+			where datname = current_database() and wait_event = 'relation' and query_start < now() - interval '2s'`)) == 1
 	})
-	require.NoError(t, request.Commit(ctx))
+	require.NoError(t, request.Commit(t.Context()))
 	require.NoError(t, cmd.Wait())
 
-	require.NoError(t, migrations.Apply(ctx, db, migrations.Config{Strict: true}))
-	requireEverything(t, db, "")
+	s.Migrate()
+	requireEverything(t, s)
+	s.RequireIntact(servicetest.Tenants()...)
+}
+
+func TestTheGuidesRemedyForASchemaNamedLikeTheRole(t *testing.T) {
+	t.Parallel()
+	s := servicetest.WithoutLibrary(t, "")
+	role := s.Strings(`select current_user::text`)[0]
+	s.Schema = role
+	s.Migrate()
+	s.LeaveWork()
+
+	s.Exec(strings.ReplaceAll(inGuide(t, "`(alter role NAME [^`]+)`"), "NAME", role))
+	s.Pool.Reset()
+
+	s.Exec(`create table if not exists orders (tenant text, number int, amount bigint)`) // as the service's own tool would
+	s.RequireIntact(servicetest.Tenants()...)
 }

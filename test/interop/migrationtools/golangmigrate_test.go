@@ -1,21 +1,18 @@
 package migrationtools
 
 import (
-	"context"
 	"database/sql"
 	"errors"
 	"io/fs"
-	"slices"
 	"testing"
 
 	"github.com/golang-migrate/migrate/v4"
 	postgres "github.com/golang-migrate/migrate/v4/database/pgx/v5"
 	"github.com/golang-migrate/migrate/v4/source/iofs"
-	"github.com/jackc/pgx/v5"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/migrations"
+	"github.com/ackafter/ackafter/internal/testutil/servicetest"
 )
 
 // newMigrate returns a migrator that closes db with itself.
@@ -50,22 +47,36 @@ func golangMigrateDown(db *sql.DB, files fs.FS, table string) error {
 	return m.Down()
 }
 
+// force records that the files of a series have run, up to the given number.
+func force(t *testing.T, s *servicetest.Service, of series, number int) {
+	t.Helper()
+	files, err := of.files(s.Schema)
+	require.NoError(t, err)
+	require.NoError(t, withSQL(toolConnection(t, s), func(db *sql.DB) error {
+		m, err := newMigrate(db, files, of.table)
+		if err != nil {
+			return err
+		}
+		return m.Force(number)
+	}))
+}
+
 func TestGolangMigrateTakesOverFromApply(t *testing.T) {
 	t.Parallel()
-	ctx, database := testContext(t), newDatabase(t)
-	require.NoError(t, migrations.Apply(ctx, pool(t, database), migrations.Config{}))
+	s := servicetest.New(t)
+	ctx, database := testContext(t), toolConnection(t, s)
 	tool := tools()["golang-migrate"]
-	force := direction(func(_ context.Context, database *pgx.ConnConfig, files fs.FS, table string) error {
+	for _, series := range tool.series {
+		files, err := series.files(s.Schema)
+		require.NoError(t, err)
 		ups, err := fs.Glob(files, "*.up.sql")
 		require.NoError(t, err)
-		return withSQL(database, func(db *sql.DB) error {
-			m, err := newMigrate(db, files, table)
-			require.NoError(t, err)
-			return m.Force(len(ups))
-		})
-	})
-	require.NoError(t, force.each(ctx, database, "", slices.All(tool.series)))
-	require.NoError(t, tool.up(ctx, database, ""))
-	require.NoError(t, tool.down(ctx, database, ""))
-	require.Empty(t, tables(t, pool(t, database), migrations.DefaultSchema))
+		force(t, s, series, len(ups))
+	}
+
+	require.NoError(t, tool.up(ctx, database, s.Schema))
+
+	s.RequireIntact(servicetest.Tenants()...)
+	require.NoError(t, tool.down(ctx, database, s.Schema))
+	require.Empty(t, s.Tables())
 }

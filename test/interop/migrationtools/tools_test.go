@@ -3,15 +3,17 @@ package migrationtools
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"io/fs"
 	"iter"
 	"slices"
 	"testing"
+	"testing/fstest"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/testutil/servicetest"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -36,12 +38,13 @@ func split() []series {
 	return []series{{migrations.SplitFS, "ackafter_version"}, {migrations.SplitFeatureFS, "ackafter_features_version"}}
 }
 
-func tools() map[string]tool {
-	onSQL := func(do func(context.Context, *sql.DB, fs.FS, string) error) direction {
-		return func(ctx context.Context, database *pgx.ConnConfig, files fs.FS, table string) error {
-			return withSQL(database, func(db *sql.DB) error { return do(ctx, db, files, table) })
-		}
+func onSQL(do func(context.Context, *sql.DB, fs.FS, string) error) direction {
+	return func(ctx context.Context, database *pgx.ConnConfig, files fs.FS, table string) error {
+		return withSQL(database, func(db *sql.DB) error { return do(ctx, db, files, table) })
 	}
+}
+
+func tools() map[string]tool {
 	onConn := func(do func(context.Context, *pgx.Conn, fs.FS, string) error) direction {
 		return func(ctx context.Context, database *pgx.ConnConfig, files fs.FS, table string) error {
 			return withConn(ctx, database, func(c *pgx.Conn) error { return do(ctx, c, files, table) })
@@ -78,11 +81,52 @@ func (d direction) each(ctx context.Context, database *pgx.ConnConfig, schema st
 	return nil
 }
 
-func requireEverything(t *testing.T, p *pgxpool.Pool, schema string) {
+// previousRelease returns the tool with the files of a release whose last feature came before the given number.
+func (t tool) previousRelease(next int) tool {
+	features := t.series[1]
+	earlier := func(schema string) (fs.FS, error) {
+		all, err := features.files(schema)
+		if err != nil {
+			return nil, err
+		}
+		kept := fstest.MapFS{}
+		names, err := fs.Glob(all, "*.sql")
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			if name >= fmt.Sprintf("%03d", next) {
+				continue
+			}
+			text, err := fs.ReadFile(all, name)
+			if err != nil {
+				return nil, err
+			}
+			kept[name] = &fstest.MapFile{Data: text}
+		}
+		return kept, nil
+	}
+	t.series = []series{t.series[0], {earlier, features.table}}
+	return t
+}
+
+// altersRequests is the number of a feature that alters the table api_idempotency.
+const altersRequests = 30
+
+// beforeUpgrade returns a service whose tables the tool has created, up to the feature altersRequests, and that has work.
+func beforeUpgrade(t *testing.T, tool tool, schema string) *servicetest.Service {
 	t.Helper()
-	require.NoError(t, migrations.Check(testContext(t), p, schema))
+	s := servicetest.WithoutLibrary(t, schema)
+	require.NoError(t, tool.previousRelease(altersRequests).up(testContext(t), toolConnection(t, s), schema))
+	s.LeaveWork()
+	return s
+}
+
+func requireEverything(t *testing.T, s *servicetest.Service) {
+	t.Helper()
+	require.NoError(t, migrations.Check(testContext(t), s.Pool, s.Schema))
 	for _, f := range migrations.Features() {
-		require.NoError(t, migrations.CheckFeature(testContext(t), p, schema, f))
+		require.NoError(t, migrations.CheckFeature(testContext(t), s.Pool, s.Schema, f))
 	}
 }
 
@@ -99,75 +143,85 @@ func TestTools(t *testing.T) {
 }
 
 func testTool(t *testing.T, tool tool, schema string) {
-	ctx, database := testContext(t), newDatabase(t)
-	p := pool(t, database)
+	s := beforeUpgrade(t, tool, schema)
+	ctx, database := testContext(t), toolConnection(t, s)
 
 	require.NoError(t, tool.up(ctx, database, schema))
-	requireEverything(t, p, schema)
-	require.NoError(t, migrations.Apply(ctx, p, migrations.Config{Schema: schema}))
-	require.Subset(t, tables(t, p, schema), []string{"begun_attempts", "discarded_messages", "failed_messages", "processed_messages", "schema_version"})
+	requireEverything(t, s)
+	s.Migrate()
 	require.NoError(t, tool.up(ctx, database, schema), "a second run has nothing to do")
+	s.RequireIntact(servicetest.Tenants()...)
 
 	require.NoError(t, tool.down(ctx, database, schema))
-	version, err := migrations.Current(ctx, p, schema)
+	version, err := migrations.Current(ctx, s.Pool, schema)
 	require.NoError(t, err)
 	require.Zero(t, version)
-	require.Empty(t, tables(t, p, schema))
+	require.Empty(t, s.Tables())
 
 	require.NoError(t, tool.up(ctx, database, schema))
-	requireEverything(t, p, schema)
+	requireEverything(t, s)
+	s.RequireOrders(servicetest.Tenants()...)
 }
 
-// Each tool must create the same schema as Apply.
-func TestToolsMakeTheSameTables(t *testing.T) {
+func TestToolsGiveUpWhileABackupHoldsItsLock(t *testing.T) {
 	t.Parallel()
-	ctx, reference := testContext(t), newDatabase(t)
-	want := pool(t, reference)
-	require.NoError(t, migrations.Apply(ctx, want, migrations.Config{}))
+	reference := servicetest.NewShard(t)
 	for name, tool := range tools() {
-		database := newDatabase(t)
-		require.NoError(t, tool.up(ctx, database, migrations.DefaultSchema), name)
-		require.Equal(t, columnsAndConstraints(t, want), columnsAndConstraints(t, pool(t, database)), name)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := beforeUpgrade(t, tool, servicetest.Schema)
+			ctx, database := testContext(t), toolConnection(t, s)
+			backup := readRequests(t, s)
+
+			require.ErrorContains(t, tool.up(ctx, database, s.Schema), "lock timeout")
+
+			require.NoError(t, backup.Commit(ctx))
+			if name == "golang-migrate" {
+				force(t, s, tool.series[1], altersRequests-1)
+			}
+			require.NoError(t, tool.up(ctx, database, s.Schema))
+			require.Equal(t, columnsAndConstraints(reference), columnsAndConstraints(s), "a tool must create the same schema as Apply")
+			s.RequireIntact(servicetest.Tenants()...)
+		})
 	}
 }
 
-// A tool that runs after Apply must fail and leave the schema intact.
+// readRequests begins a transaction that holds the lock of a reader on api_idempotency.
+func readRequests(t *testing.T, s *servicetest.Service) pgx.Tx {
+	t.Helper()
+	tx, err := s.Pool.Begin(t.Context())
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = tx.Rollback(context.Background()) })
+	_, err = tx.Exec(t.Context(), "select from "+s.Schema+".api_idempotency")
+	require.NoError(t, err)
+	return tx
+}
+
+// Apply takes over from a tool. A tool that runs after it must fail and leave the schema intact.
 func TestAToolAfterApplyIsRefused(t *testing.T) {
 	t.Parallel()
 	for name, tool := range tools() {
-		ctx, database := testContext(t), newDatabase(t)
-		p := pool(t, database)
-		require.NoError(t, migrations.Apply(ctx, p, migrations.Config{}))
-		before := columnsAndConstraints(t, p)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := beforeUpgrade(t, tool, servicetest.Schema)
+			s.Migrate()
+			requireEverything(t, s)
+			before := columnsAndConstraints(s)
 
-		require.ErrorContains(t, tool.up(ctx, database, migrations.DefaultSchema), "already exists", name)
+			require.ErrorContains(t, tool.up(testContext(t), toolConnection(t, s), s.Schema), "already exists")
 
-		require.NoError(t, migrations.Check(ctx, p, ""), name)
-		require.Equal(t, before, columnsAndConstraints(t, p), name)
+			require.Equal(t, before, columnsAndConstraints(s))
+			s.RequireIntact(servicetest.Tenants()...)
+		})
 	}
 }
 
-func tables(t *testing.T, p *pgxpool.Pool, schema string) []string {
-	t.Helper()
-	return lines(t, p, `select tablename::text from pg_tables where schemaname = $1 order by 1`, schema)
-}
-
-func columnsAndConstraints(t *testing.T, p *pgxpool.Pool) []string {
-	t.Helper()
-	return lines(t, p, `
+func columnsAndConstraints(s *servicetest.Service) []string {
+	return s.Strings(`
 		select concat_ws(' ', attrelid::regclass, attname, atttypid::regtype, attnotnull, attcollation)
 		from pg_attribute where attnum > 0 and attrelid in (select oid from pg_class where relnamespace = $1::regnamespace)
 		union all
 		select concat_ws(' ', conrelid::regclass, conname, pg_get_constraintdef(oid))
 		from pg_constraint where connamespace = $1::regnamespace
-		order by 1`, migrations.DefaultSchema)
-}
-
-func lines(t *testing.T, p *pgxpool.Pool, query, schema string) []string {
-	t.Helper()
-	rows, err := p.Query(testContext(t), query, schema)
-	require.NoError(t, err)
-	all, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	require.NoError(t, err)
-	return all
+		order by 1`, s.Schema)
 }
