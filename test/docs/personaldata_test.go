@@ -5,8 +5,9 @@ package docs
 import (
 	"context"
 	"os"
+	"os/exec"
 	"path/filepath"
-	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -17,9 +18,8 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/testutil/servicetest"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/steps"
 )
@@ -40,47 +40,89 @@ func TestPersonalDataPageNamesEveryTable(t *testing.T) {
 	}
 }
 
+// erasure runs the scripts of the page on an existing service.
+type erasure struct {
+	t                       *testing.T
+	service                 *servicetest.Service
+	command                 string
+	find, erase, eraseNames string
+}
+
+func newErasure(t *testing.T) erasure {
+	const section = "Erasing one person's data"
+	scripts := blocksOf(t, personalDataPage, section, "sql")
+	require.Len(t, scripts, 3)
+	commands := blocksOf(t, personalDataPage, section, "sh")
+	require.Len(t, commands, 1)
+	return erasure{t, servicetest.New(t), commands[0], scripts[0], scripts[1], scripts[2]}
+}
+
+func (e erasure) psql(script, person string) *exec.Cmd {
+	file := filepath.Join(e.t.TempDir(), "script.sql")
+	require.NoError(e.t, os.WriteFile(file, []byte(script), 0o600))
+	cmd := e.service.Shell(strings.TrimSpace(e.command) + " --no-align --tuples-only --quiet")
+	cmd.Env = append(cmd.Env, "person="+person, "file="+file)
+	return cmd
+}
+
+func (e erasure) run(script, person string) string {
+	e.t.Helper()
+	output, err := e.psql(script, person).CombinedOutput()
+	require.NoError(e.t, err, "%s", output)
+	return string(output)
+}
+
+func TestErasureKeepsAnOrphanUntilItIsRefunded(t *testing.T) {
+	t.Parallel()
+	e := newErasure(t)
+	customer := servicetest.Customer(servicetest.Acme)
+
+	e.run(e.erase, customer)
+	e.run(e.eraseNames, customer)
+	require.Equal(t, "steps|1\n", e.run(e.find, customer))
+	require.Len(t, e.service.Strings(`select call_key from {schema}.step_uses group by call_key having not bool_or(committed)`), 2)
+	e.service.RequireIntact(servicetest.Tenants()...) // refunds the orphans
+
+	e.run(e.erase, customer)
+	e.run(e.eraseNames, customer)
+	require.Empty(t, e.run(e.find, customer))
+	require.NotEmpty(t, e.run(e.find, servicetest.Customer(servicetest.AcmeEU)))
+
+	for _, script := range []string{e.find, e.erase, e.eraseNames} {
+		cmd := e.psql(script, customer)
+		cmd.Env = append(cmd.Env, "schema=ackafter")
+		require.Error(t, cmd.Run(), "a wrong schema must not look like a success")
+	}
+}
+
 func TestErasureRemovesOnePersonAndKeepsDeduplication(t *testing.T) {
 	t.Parallel()
-	servers.RequireProgram(t, "psql")
-	database := exampletest.Database(t, pgtest.URL(t))
-	db := pgtest.DB{Pool: pgtest.Pool(t, database)}
-	defer db.Close()
-	require.NoError(t, migrations.Apply(t.Context(), db.Pool, migrations.Config{}))
-	keys, err := idempotency.New(db.Pool, idempotency.Config{})
+	e := newErasure(t)
+	db := pgtest.DB{Pool: e.service.Pool, Schema: e.service.Schema}
+	keys, err := idempotency.New(db.Pool, idempotency.Config{Schema: db.Schema})
 	require.NoError(t, err)
 	const ann, bob = "ann@example.com", "bob@example.com"
 	for id, person := range map[string]string{"1": ann, "2": bob} {
 		storeDiscardedMessage(t, db, id, person)
 		require.NoError(t, request(t, keys, id, person))
 		require.NoError(t, charge(t, db, id, func() string { return person }))
-		_, err := db.Exec(t.Context(), `insert into ackafter.workers (subscriber_id, id, kind, host, pid, version, state, seen_at, report)
+		db.MustExec(t, `insert into %s.workers (subscriber_id, id, kind, host, pid, version, state, seen_at, report)
 values ('billing', $1, 'runner', '', 0, '', 'stopped', now() - interval '1 min', jsonb_build_object('last_error', $2::text))`, id, person)
-		require.NoError(t, err)
 	}
 
-	scripts := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(page(t, personalDataPage), -1)
-	require.Len(t, scripts, 3)
-	find, erase, eraseKeys := scripts[0][1], scripts[1][1], scripts[2][1]
-	run := func(script, person string) string {
-		file := filepath.Join(t.TempDir(), "script.sql")
-		require.NoError(t, os.WriteFile(file, []byte(script), 0o600))
-		return shell{t, root}.run(`psql "$DATABASE_URL" -At -v ON_ERROR_STOP=1 -v person="$PERSON" -f "$FILE"`,
-			"DATABASE_URL="+database, "PERSON="+person, "FILE="+file).wait()
-	}
 	const copies = "api_idempotency|1\ndiscarded_messages|1\noperator_actions|1\nsteps|1\ntimeline|1\nworkers|1\n"
-	require.Contains(t, run(find, ann), copies)
+	require.Contains(t, e.run(e.find, ann), copies)
 
-	run(erase, ann)
-	run(erase, "") // an unset shell variable must not erase everyone
+	e.run(e.erase, ann)
+	e.run(e.erase, "") // an unset shell variable must not erase everyone
 
-	require.NotRegexp(t, `\|[1-9]`, run(find, ann))
-	require.Contains(t, run(find, bob), copies)
+	require.NotRegexp(t, `\|[1-9]`, e.run(e.find, ann))
+	require.Contains(t, e.run(e.find, bob), copies)
 	require.ErrorIs(t, request(t, keys, "1", ann), idempotency.ErrGone)
 	require.NoError(t, request(t, keys, "2", bob))
 	require.ErrorContains(t, charge(t, db, "1", func() string { panic("the call is repeated") }), "stored result")
 	require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
-		verdict, err := inbox.Once(t.Context(), tx, inbox.Delivery{Subscriber: "billing", ID: "1"})
+		verdict, err := inbox.Once(t.Context(), tx, inbox.Delivery{Subscriber: "billing", ID: "1", Schema: db.Schema})
 		assert.Equal(t, consumer.Duplicate, verdict)
 		return err
 	}))
@@ -90,33 +132,32 @@ values ('billing', $1, 'runner', '', 0, '', 'stopped', now() - interval '1 min',
 		storeDiscardedMessage(t, db, person, person)
 		require.NoError(t, request(t, keys, person, person))
 		require.NoError(t, charge(t, db, person, func() string { return "ch_1" }))
-		_, err := db.Exec(t.Context(), `with
-a as (insert into ackafter.begun_attempts (subscriber_id, message_id, attempts, runner) values ('billing', $1::text, 1, '')),
-b as (insert into ackafter.redeliveries values ('billing', $1::text, 1, now())),
-c as (insert into ackafter.webhook_receipts (source, message_id, payload_hash) values ('shop', $1::text, '')),
-d as (insert into ackafter.step_uses (call_key, state, committed, scope_id) values ('key', 'done', false, $1::text))
-insert into ackafter.entity_versions (subscriber_id, entity, version) values ('billing', $1::text, 1)`, person)
-		require.NoError(t, err)
+		db.MustExec(t, `with
+a as (insert into %s.begun_attempts (subscriber_id, message_id, attempts, runner) values ('billing', $1::text, 1, '')),
+b as (insert into %s.redeliveries values ('billing', $1::text, 1, now())),
+c as (insert into %s.webhook_receipts (source, message_id, payload_hash) values ('shop', $1::text, '')),
+d as (insert into %s.step_uses (call_key, state, committed, scope_id) values ('key', 'done', false, $1::text))
+insert into %s.entity_versions (subscriber_id, entity, version) values ('billing', $1::text, 1)`, person)
 	}
-	ofDee := run(find, dee)
-	run(erase, cem)
-	require.Contains(t, run(find, cem), "processed_messages|1")
-	run(eraseKeys, cem)
-	run(eraseKeys, "")
-	require.NotRegexp(t, `\|[1-9]`, run(find, cem))
-	require.Equal(t, ofDee, run(find, dee))
+	ofDee := e.run(e.find, dee)
+	e.run(e.erase, cem)
+	require.Contains(t, e.run(e.find, cem), "processed_messages|1")
+	e.run(e.eraseNames, cem)
+	e.run(e.eraseNames, "")
+	require.NotRegexp(t, `\|[1-9]`, e.run(e.find, cem))
+	require.Equal(t, ofDee, e.run(e.find, dee))
+	e.service.RequireIntact(servicetest.Tenants()...)
 }
 
 // storeDiscardedMessage leaves a message about person that has failed, was edited, and was discarded.
 func storeDiscardedMessage(t *testing.T, db pgtest.DB, id, person string) {
 	t.Helper()
 	body := []byte(`{"email": "` + person + `"}`)
-	_, err := db.Exec(t.Context(), `with record as (insert into ackafter.processed_messages (subscriber_id, message_id) values ('billing', $1::text)),
-entry as (insert into ackafter.timeline (kind, name, terms, entries) values ('message', 'billing', '{}', json_build_array(json_build_object('key', $3::text))))
-insert into ackafter.failed_messages (subscriber_id, message_id, reason, error, attempts, message_type, topic, body, header_keys, header_values, position)
+	db.MustExec(t, `with record as (insert into %s.processed_messages (subscriber_id, message_id) values ('billing', $1::text)),
+entry as (insert into %s.timeline (kind, name, terms, entries) values ('message', 'billing', '{}', json_build_array(json_build_object('key', $3::text))))
+insert into %s.failed_messages (subscriber_id, message_id, reason, error, attempts, message_type, topic, body, header_keys, header_values, position)
 values ('billing', $1::text, 'permanent', 'invalid', 1, '', '', $2, '{}', '{}', '')`, id, body, person)
-	require.NoError(t, err)
-	store, err := failures.New(db.Pool, failures.Config{})
+	store, err := failures.New(db.Pool, failures.Config{Schema: db.Schema})
 	require.NoError(t, err)
 	require.NoError(t, store.EditAndRetry(t.Context(), "billing", id, failures.Edit{Body: append(body, '\n')}))
 	require.NoError(t, store.Discard(t.Context(), "billing", id, "erasure request"))
@@ -133,7 +174,7 @@ func request(t *testing.T, keys *idempotency.Keys, key, person string) error {
 
 // charge makes an external call, whose result is stored.
 func charge(t *testing.T, db pgtest.DB, id string, call func() string) error {
-	store, err := steps.New(db.Pool, steps.Config{})
+	store, err := steps.New(db.Pool, steps.Config{Schema: db.Schema})
 	require.NoError(t, err)
 	defer store.Close()
 	_, err = steps.Do(t.Context(), store.Of("order", id), "charge", func(context.Context, string) (string, error) { return call(), nil })
