@@ -5,7 +5,9 @@ package docs
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"strconv"
 	"testing"
 	"time"
@@ -27,6 +29,9 @@ func accountKey(m *consumer.Message) []byte {
 	p, err := consumer.DecodeJSON[payment](m) // your handler's type
 	if err != nil {
 		return nil // the handler cannot decode it either, so it waits for an operator
+	}
+	if p.Account == 0 {
+		return nil // the field is missing, and the key "0" would let one such message block all others
 	}
 	return strconv.AppendInt(nil, p.Account, 10)
 }
@@ -199,6 +204,55 @@ func TestEachOrderSurvivesAFailure(t *testing.T) {
 			requireEarlyMessageWaits(t, source, created, updated)
 		})
 	})
+}
+
+func TestMessagesWithoutTheFieldDoNotShareAKey(t *testing.T) {
+	t.Parallel()
+	topic := newTopic(t)
+	p := newPayouts(t, handlerError)
+	p.start(ackafter.Consumer{Source: topic.source(), Handler: p.handler(), Configure: func(c *consumer.Config[pgx.Tx]) {
+		c.Key = accountKey
+	}})
+	withoutAccount := func(name string) *consumer.Message {
+		m := jsonMessage(map[string]string{"payment_id": name}, "message-id", name)
+		m.ID = name
+		return m
+	}
+	order := p.orderOf(topic, withoutAccount("sent"), withoutAccount("unrelated"), status("other", 8, ""))
+	require.Equal(t, []string{"unrelated", "other", "sent"}, order)
+}
+
+func TestOnlyAPartitionKeyInAHeaderReplacesTheKeyFunction(t *testing.T) {
+	t.Parallel()
+	inHeader := func(name string, account int64) *consumer.Message {
+		m := jsonMessage(payment{ID: name, Account: account}, "message-id", name, "ce_partitionkey", strconv.FormatInt(account, 10))
+		m.ID = name
+		return m
+	}
+	inBody := func(name string, account int64) *consumer.Message {
+		event := fmt.Sprintf(`{"specversion": "1.0", "id": %[1]q, "source": "bank", "type": "payout", "partitionkey": "%[2]d",
+			"data": {"payment_id": %[1]q, "account": %[2]d}}`, name, account)
+		m := jsonMessage(json.RawMessage(event), "message-id", name)
+		m.ID = name
+		return m
+	}
+	for name, tc := range map[string]struct {
+		message   func(name string, account int64) *consumer.Message
+		configure func(*consumer.Config[pgx.Tx])
+		want      []string
+	}{
+		"header":              {inHeader, nil, []string{"other", "sent", "confirmed"}},
+		"body":                {inBody, nil, []string{"confirmed", "other", "sent"}},
+		"body and accountKey": {inBody, func(c *consumer.Config[pgx.Tx]) { c.Key = accountKey }, []string{"other", "sent", "confirmed"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			topic := newTopic(t)
+			p := newPayouts(t, handlerError)
+			p.start(ackafter.Consumer{Source: topic.source(), Handler: p.handler(), Configure: tc.configure})
+			require.Equal(t, tc.want, p.orderOf(topic, tc.message("sent", 7), tc.message("confirmed", 7), tc.message("other", 8)))
+		})
+	}
 }
 
 func declaringSource(amqpURL, queue, exchange, routingKey string) (*rabbitmq.Source, error) {

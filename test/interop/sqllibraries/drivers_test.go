@@ -33,7 +33,7 @@ func TestSqlxKeepsNamedQueriesAndRebind(t *testing.T) {
 	require.Equal(t, 30, b.Int(t, "select sum(balance) from %s.accounts"))
 }
 
-// bareStatus is an enum before the change that docs/existing-service.md asks for.
+// bareStatus is an enum before the change that docs/database-sql.md asks for.
 type bareStatus int
 
 func (bareStatus) String() string { return "paid" }

@@ -24,7 +24,7 @@ import (
 	"github.com/ackafter/ackafter/test/interop/sqllibraries/sqlc"
 )
 
-// The handlers of docs/existing-service.md.
+// The handlers of docs/database-sql.md.
 
 type payment struct{ Account, Cents int64 }
 

@@ -50,7 +50,7 @@ func testGORMEvents(t *testing.T, prepare bool) {
 	require.Equal(t, 11, b.Int(t, `select count(distinct id) from %s.outbox where aggregatetype = 'kept' and payload = '\x00ff'`))
 }
 
-// A limit that docs/existing-service.md names: GORM keeps the statement for the next *sql.Tx.
+// A limit that docs/database-sql.md names: GORM keeps the statement for the next *sql.Tx.
 func TestGORMSessionWithPrepareStmtFailsTheSecondTime(t *testing.T) {
 	t.Parallel()
 	ctx, pool := t.Context(), pgtest.Pool(t, pgtest.URL(t))
