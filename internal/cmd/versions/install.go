@@ -19,7 +19,7 @@ import (
 type installer func(ctx context.Context, prefix string) error
 
 // installOnce returns where a target is installed. That is not in the user's cache: under root,
-// PostgreSQL and PgBouncer run as another user, who may not enter root's home.
+// PostgreSQL runs as another user, who may not enter root's home.
 func installOnce(ctx context.Context, name string, install installer) (prefix string, err error) {
 	root := filepath.Join(os.TempDir(), fmt.Sprint("ackafter-versions-", os.Getuid()))
 	if err := os.MkdirAll(root, 0o755); err != nil {
@@ -53,21 +53,6 @@ func conda(spec string) installer {
 	return func(ctx context.Context, prefix string) error {
 		_, err := output(ctx, ".", "micromamba", "create", "--yes", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", spec)
 		return err
-	}
-}
-
-// buildPgBouncer builds a tag of PgBouncer's repository, without TLS.
-func buildPgBouncer(tag string) installer {
-	return func(ctx context.Context, prefix string) error {
-		repository := cmp.Or(os.Getenv("ACKAFTER_PGBOUNCER_GIT"), "https://github.com/pgbouncer/pgbouncer")
-		if _, err := output(ctx, ".", "git", "clone", "--depth=1", "--branch", tag, "--", repository, prefix); err != nil {
-			return fmt.Errorf("%w\nACKAFTER_PGBOUNCER_GIT may name a mirror", err)
-		}
-		const build = "./autogen.sh && ./configure --without-openssl --without-cares CFLAGS=-O0 && make -j2 pgbouncer && mkdir bin && mv pgbouncer bin"
-		if _, err := output(ctx, prefix, "sh", "-c", build); err != nil {
-			return fmt.Errorf("%w\nit needs: apt-get install gcc make autoconf automake libtool pkg-config libevent-dev", err)
-		}
-		return nil
 	}
 }
 

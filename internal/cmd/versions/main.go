@@ -7,7 +7,8 @@
 //	make test-versions VERSIONS='postgresql-13 kafka-3.9'
 //	make test-versions VERSIONS='-run TestCheck rabbitmq-4.2'
 //
-// It runs in the root of the checkout, under "services run", which provides the other servers.
+// It runs in the root of the checkout, under "services run", which provides the other servers. It does not
+// install PgBouncer, but takes the program from PGBOUNCER or the PATH.
 package main
 
 import (
@@ -47,6 +48,10 @@ func run(ctx context.Context, names []string, pattern string) error {
 		r, err := t.test(ctx, pattern)
 		if ctx.Err() != nil {
 			return ctx.Err()
+		}
+		if errors.Is(err, errNotRun) && len(names) == 0 { // a target that was asked for by name must run
+			fmt.Printf("%s: %v\n", t.name, err)
+			continue
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s was not tested: %w", t.name, err))

@@ -20,10 +20,9 @@ import (
 
 // target is one version of one server.
 type target struct {
-	name    string
-	install installer // nil when start does it
-	// start starts the server below dir, and points the environment at it.
-	start    func(ctx context.Context, dir string) (version string, stop func() error, err error)
+	name     string
+	install  installer // nil if start installs or finds the server
+	start    starter
 	packages []string // directories
 	tests    string   // a pattern; empty means all
 	tags     []string // build tags for packages
@@ -31,13 +30,16 @@ type target struct {
 	clusterTests string
 }
 
+// starter starts a server below dir, and points the environment at it.
+type starter func(ctx context.Context, dir string) (version string, stop func() error, err error)
+
 func targets() []target {
 	database := append(databasePackages(), "consumer/consumertest", "test/size")
 	return []target{
 		{name: "postgresql-13", install: conda("postgresql=13"), start: startPostgreSQL, packages: database},
 		{name: "postgresql-18", install: conda("postgresql=18"), start: startPostgreSQL, packages: database},
 		{
-			name: "pgbouncer-1.25", install: buildPgBouncer("pgbouncer_1_25_2"), start: findPgBouncer,
+			name: "pgbouncer-1.25", start: findPgBouncer("1.25"),
 			packages: append([]string{"test/e2e"}, database...), tests: "PgBouncer", tags: []string{"versions"},
 		},
 		{
@@ -110,12 +112,6 @@ func startPostgreSQL(ctx context.Context, dir string) (string, func() error, err
 	setenv("DATABASE_URL", server.URL())
 	version, err := programVersion(ctx, "postgres")
 	return version, server.Close, err
-}
-
-// findPgBouncer only reads the version, because each test starts its own PgBouncer.
-func findPgBouncer(ctx context.Context, _ string) (string, func() error, error) {
-	version, err := programVersion(ctx, "pgbouncer")
-	return version, nil, err
 }
 
 func startRabbitMQ(ctx context.Context, dir string) (string, func() error, error) {
