@@ -1,0 +1,57 @@
+package pubsub
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
+)
+
+// topicWarnings counts the warnings about a deleted topic.
+type topicWarnings struct {
+	slog.Handler
+	count atomic.Int64
+}
+
+func (*topicWarnings) Enabled(context.Context, slog.Level) bool { return true }
+
+func (w *topicWarnings) Handle(_ context.Context, r slog.Record) error {
+	if r.Message == deletedTopicWarning {
+		w.count.Add(1)
+	}
+	return nil
+}
+
+func TestDeletedTopicIsLoggedAndDoesNotChangeHealth(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, startPstest(t))
+	id := newTopic(t, client, &pubsubpb.Subscription{})
+	warnings := &topicWarnings{Handler: slog.DiscardHandler}
+	source := newSource(t, client, id)
+	source.cfg.Logger = slog.New(warnings)
+	source.probeEvery = 10 * time.Millisecond
+	leasetest.Receive(t, source)
+	poll.Until(t, "the subscription", source.subscribed.Load)
+	require.Zero(t, warnings.count.Load())
+
+	require.NoError(t, client.TopicAdminClient.DeleteTopic(t.Context(), &pubsubpb.DeleteTopicRequest{Topic: fullName(client, "topics", id)}))
+	poll.Until(t, "the warning", func() bool { return warnings.count.Load() > 0 })
+	for range 2 {
+		source.subscribed.Store(false)
+		poll.Until(t, "a further probe", source.subscribed.Load)
+	}
+	require.EqualValues(t, 1, warnings.count.Load())
+	require.NoError(t, source.Health())
+
+	var atStart string
+	require.NoError(t, source.Check(t.Context(), consumer.Plan{Warn: func(warning string) { atStart = warning }}))
+	require.Equal(t, deletedTopicWarning, atStart)
+}
