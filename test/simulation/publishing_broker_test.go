@@ -3,6 +3,7 @@ package simulation
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -102,6 +103,8 @@ func (d *destination) affectedDelay() time.Duration {
 	elapsed := time.Since(d.began)
 	stuckFor := max(d.stuck-elapsed, 0)
 	switch {
+	case d.recovers > 0 && elapsed > d.recovers:
+		return healthyDelay
 	case d.delay > 0:
 		return d.delay*9/10 + rand.N(d.delay/5)
 	case d.capacity > 0:
@@ -128,11 +131,28 @@ func (d *destination) countOpen(change int) {
 	d.mostOpen = max(d.mostOpen, d.open)
 }
 
+// admit counts a new connection, unless the broker refuses it.
+func (d *destination) admit() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	full := d.maxConnections > 0 && d.open >= d.maxConnections
+	rotated := d.rotates > 0 && time.Since(d.began) > d.rotates
+	if full || rotated {
+		return false
+	}
+	d.open++
+	d.mostOpen = max(d.mostOpen, d.open)
+	return true
+}
+
 // dialAMQP connects to the mock of RabbitMQ.
 func (d *destination) dialAMQP(_, _ string) (net.Conn, error) {
+	if !d.admit() {
+		time.Sleep(refusalDelay)
+		return nil, errors.New("the broker has refused the connection")
+	}
 	client, server := net.Pipe()
 	d.serving.Go(func() {
-		d.countOpen(1)
 		defer d.countOpen(-1)
 		amqpmock.Serve(server, func(body []byte) amqpmock.Response {
 			delay := d.receive(body)

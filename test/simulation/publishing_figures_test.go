@@ -15,12 +15,13 @@ type publishingFigures struct {
 	late        int     // healthy events that arrived over 1 s after they were written
 	veryLate    int     // those of them that took over 5 s
 	roundTrips  float64 // from the app to PostgreSQL, per event
+	charged     int     // events that have used an attempt, although none is at fault
 }
 
 // A publishingScorecard holds figures by the name of their incident.
 type publishingScorecard map[string]publishingFigures
 
-const publishingHeader = "incident              seconds  copies  connections  healthy over 1 s  over 5 s  round trips per event\n"
+const publishingHeader = "incident              seconds  copies  connections  healthy over 1 s  over 5 s  round trips per event  charged\n"
 
 // String returns a table in the order of publishingIncidents.
 func (s publishingScorecard) String() string {
@@ -28,7 +29,8 @@ func (s publishingScorecard) String() string {
 	table.WriteString(publishingHeader)
 	for _, i := range publishingIncidents() {
 		if f, ok := s[i.name]; ok {
-			fmt.Fprintf(&table, "%-21s %7.1f %7d %12d %17d %9d %22.2f\n", i.name, f.seconds, f.copies, f.connections, f.late, f.veryLate, f.roundTrips)
+			fmt.Fprintf(&table, "%-21s %7.1f %7d %12d %17d %9d %22.2f %8d\n",
+				i.name, f.seconds, f.copies, f.connections, f.late, f.veryLate, f.roundTrips, f.charged)
 		}
 	}
 	return table.String()
@@ -40,7 +42,7 @@ func parsePublishingScorecard(table string) (publishingScorecard, error) {
 	for row := range strings.Lines(strings.TrimPrefix(table, publishingHeader)) {
 		var name string
 		var f publishingFigures
-		_, err := fmt.Sscan(row, &name, &f.seconds, &f.copies, &f.connections, &f.late, &f.veryLate, &f.roundTrips)
+		_, err := fmt.Sscan(row, &name, &f.seconds, &f.copies, &f.connections, &f.late, &f.veryLate, &f.roundTrips, &f.charged)
 		if err != nil {
 			return nil, fmt.Errorf("row %q: %w", row, err)
 		}

@@ -24,6 +24,10 @@ type publishingIncident struct {
 	shortens time.Duration // the first of those stalls
 	stuck    time.Duration // the queue confirms nothing for this long, once
 	blocks   bool          // a waiting event also blocks its RabbitMQ channel
+
+	recovers       time.Duration // the delay ends after this long; zero means never
+	maxConnections int           // RabbitMQ refuses further ones
+	rotates        time.Duration // RabbitMQ refuses new connections after this long, as for a changed password
 }
 
 const (
@@ -31,6 +35,7 @@ const (
 	defaultHealthyRoutes = 3
 	healthyDelay         = 2 * time.Millisecond
 	betweenStalls        = 300 * time.Millisecond
+	refusalDelay         = 10 * time.Millisecond // the handshake of a connection that is refused
 )
 
 type publisherKind int
@@ -57,6 +62,14 @@ func publishingIncidents() []publishingIncident {
 		{name: "publish-busy-12", backlog: 15_000, keys: 15_000, routes: 12, capacity: 150, stuck: 3 * time.Second},
 		// Each ordering key alternates between routing keys, so every event needs a batch while those have their own calls.
 		{name: "publish-hiccup", backlog: 2000, keys: 5, routes: 3, alternates: true, stuck: 3 * time.Second},
+
+		// The broker refuses further connections, while those that are open work.
+		{name: "publish-limit", backlog: 3000, keys: 600, routes: 12, delay: 2500 * time.Millisecond, recovers: 45 * time.Second,
+			maxConnections: 20},
+		{name: "publish-password", backlog: 2000, routes: 1, capacity: 400, healthyRate: 50, lasts: 5 * time.Second,
+			rotates: 50 * time.Millisecond},
+		// A refusal takes longer than a call, so the only connection is often idle again by then.
+		{name: "publish-limit-1", affectedRate: 100, healthyRate: 100, lasts: 5 * time.Second, routes: 3, maxConnections: 1},
 
 		// One queue is slow, beside healthy traffic.
 		{name: "publish-busy-1", backlog: 5000, routes: 1, capacity: 200, healthyRate: 50, lasts: 20 * time.Second},

@@ -29,6 +29,7 @@ func TestPublishingScorecard(t *testing.T) {
 	measured := scorePublishing(t, url, selected)
 	for name, f := range measured {
 		assert.Less(t, f.seconds, math.Inf(1), "%s: the broker was flooded, or the outbox was not empty after %v", name, publishingTimeout)
+		assert.Zero(t, f.charged, "%s: events have used an attempt for a fault of the broker", name)
 	}
 	if *scorecardAccept {
 		require.False(t, t.Failed(), "the figures of a failed run are not accepted")
@@ -86,10 +87,10 @@ func TestPublishingScorecardHasAcceptedFiguresForEachIncident(t *testing.T) {
 
 func TestPublishingScorecardReportsOnlyClearRegressions(t *testing.T) {
 	t.Parallel()
-	card, err := parsePublishingScorecard(`accepted 60.0 400 20 1900 0 2.00
-		jitter 66.5 480 24 2100 10 2.30
-		better 30.0 0 5 0 0 1.00
-		worse 171.0 20000 60 3400 480 4.00`)
+	card, err := parsePublishingScorecard(`accepted 60.0 400 20 1900 0 2.00 0
+		jitter 66.5 480 24 2100 10 2.30 0
+		better 30.0 0 5 0 0 1.00 0
+		worse 171.0 20000 60 3400 480 4.00 0`)
 	require.NoError(t, err)
 	require.Empty(t, card["jitter"].regressions(card["accepted"]))
 	require.Empty(t, card["better"].regressions(card["accepted"]))

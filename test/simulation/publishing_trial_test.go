@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -63,6 +64,7 @@ func runPublishingTrial(t *testing.T, url string, i publishingIncident) (result 
 		defer tr.serving.Wait()
 		tr.open(url)
 		defer tr.app.Close()
+		tr.recordCharges()
 		tr.writeBacklog()
 		stop := tr.start()
 		defer stop()
@@ -138,6 +140,24 @@ func (tr *publishingTrial) start() (stop func()) {
 	}
 }
 
+// chargesSQL records each event that uses an attempt, because its row in failed_messages is deleted once it succeeds.
+const chargesSQL = `create table %s.charged (message_id text primary key);
+create function %s.charge() returns trigger language plpgsql as $$ begin
+	insert into %s.charged values (new.message_id) on conflict do nothing;
+	return null;
+end $$;
+create trigger charge after insert or update on %s.failed_messages for each row when (new.attempts > 0) execute function %s.charge()`
+
+func (tr *publishingTrial) recordCharges() {
+	_, err := tr.operator.Exec(tr.t.Context(), strings.ReplaceAll(chargesSQL, "%s", tr.schema))
+	require.NoError(tr.t, err)
+}
+
+func (tr *publishingTrial) charged() (n int) {
+	require.NoError(tr.t, tr.operator.QueryRow(tr.t.Context(), "select count(*) from "+tr.schema+".charged").Scan(&n))
+	return n
+}
+
 func (tr *publishingTrial) writeBacklog() {
 	const perTransaction = 1000
 	for left := tr.backlog; left > 0; left -= perTransaction {
@@ -174,6 +194,7 @@ func (tr *publishingTrial) waiting() (n int) {
 // measure audits the events, and returns the figures.
 func (tr *publishingTrial) measure() publishingFigures {
 	waiting := tr.waiting()
+	charged := tr.charged()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	f := publishingFigures{
@@ -181,6 +202,7 @@ func (tr *publishingTrial) measure() publishingFigures {
 		copies:      tr.copies,
 		connections: tr.mostOpen,
 		roundTrips:  float64(tr.link.trips.Load()) / float64(len(tr.events)),
+		charged:     charged,
 	}
 	if waiting > 0 {
 		f.seconds = math.Inf(1)
