@@ -74,7 +74,7 @@ func (c *conn) QueryContext(ctx context.Context, sql string, args []driver.Named
 	if err != nil {
 		return nil, err
 	}
-	return newRows(result)
+	return newRows(c, result, choosesFormats(sql, args))
 }
 
 func arguments(args []driver.NamedValue, options ...any) []any {

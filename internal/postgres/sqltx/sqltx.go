@@ -17,7 +17,8 @@ var ErrControl = errors.New("the method Commit or Rollback was called on a *sql.
 
 // Run calls f with tx as a *sql.Tx and leaves tx open. Afterward it waits for running statements and
 // closes open rows. It returns f's error, joined with ErrControl if f tried to end the transaction,
-// and with the error of an unsent rollback to a savepoint or of a query argument that panicked.
+// and with the error of an unsent rollback to a savepoint, of a query argument that panicked, or of a
+// column that a migration has made unreadable.
 func Run(ctx context.Context, tx pgx.Tx, f func(*sql.Tx) error) (err error) {
 	c := &conn{tx: tx}
 	db := sql.OpenDB(c) // not cached: a DB has a goroutine, and users would have to close it
