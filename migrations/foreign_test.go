@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 )
 
 // tern keeps its own version in public.schema_version unless told otherwise.
@@ -19,4 +21,25 @@ func TestAVersionTableOfAnotherToolIsNotOurs(t *testing.T) {
 		err := Apply(testContext(t), pool, Config{Schema: schema})
 		require.ErrorContains(t, err, "not from these migrations", version)
 	}
+}
+
+func TestSchemaOnlyDumpIsNamedWithItsRemedy(t *testing.T) {
+	t.Parallel()
+	ctx, pool := testContext(t), connect(t)
+	original, schema := applied(t, pool, "original_"), applied(t, pool, "dumped_")
+	run(t, pool, "truncate "+quote(schema, "schema_version")+", "+quote(schema, "features"))
+
+	_, startErr := Start(ctx, pool, Config{Schema: schema})
+	checkErr := Check(ctx, pool, schema)
+	require.ErrorIs(t, checkErr, ErrOutdated)
+	for _, err := range []error{startErr, checkErr, Apply(ctx, pool, Config{Schema: schema})} {
+		require.Regexp(t, "--schema-only.*--exclude-schema", err)
+		require.False(t, pgerr.IsTransient(err), "an app would wait for it to end")
+	}
+
+	for _, table := range []string{"schema_version", "features"} {
+		run(t, pool, "insert into "+quote(schema, table)+" select * from "+quote(original, table))
+	}
+	require.NoError(t, Apply(ctx, pool, Config{Schema: schema}))
+	require.NoError(t, Check(ctx, pool, schema))
 }

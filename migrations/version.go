@@ -38,7 +38,7 @@ func Current(ctx context.Context, db Queryer, schema string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	version, err := current(ctx, db, schema)
+	version, _, err := current(ctx, db, schema)
 	if err != nil {
 		return 0, explainRead(err, schema)
 	}
@@ -55,9 +55,12 @@ func Check(ctx context.Context, db Queryer, schema string) error {
 	if err != nil {
 		return err
 	}
-	have, err := Current(ctx, db, schema)
+	have, exists, err := current(ctx, db, schema)
 	if err != nil {
-		return err
+		return explainRead(err, schema)
+	}
+	if have == 0 && exists {
+		return fmt.Errorf("migrations: schema %q: %w: %w", schema, ErrOutdated, pgerr.ErrNoVersion)
 	}
 	if have == 0 {
 		return fmt.Errorf("migrations: schema %q: %w: call migrations.Apply, or run the SQL files with your migration tool",
@@ -110,14 +113,14 @@ func hasColumn(ctx context.Context, db Queryer, schema, table, column string) (e
 	return exists, err
 }
 
-// current reads the version without preparing a statement, for compatibility with PgBouncer.
-func current(ctx context.Context, db Queryer, schema string) (int, error) {
-	exists, err := hasColumn(ctx, db, schema, "schema_version", "applied_at")
+// current reads the version without preparing a statement, for compatibility with PgBouncer. exists reports whether
+// the library's table schema_version does.
+func current(ctx context.Context, db Queryer, schema string) (version int, exists bool, err error) {
+	exists, err = hasColumn(ctx, db, schema, "schema_version", "applied_at")
 	if err != nil || !exists {
-		return 0, err
+		return 0, false, err
 	}
-	var version int
 	err = db.QueryRow(ctx, `select coalesce(pg_catalog.max(version), 0) from `+
 		pgx.Identifier{schema, "schema_version"}.Sanitize(), pgx.QueryExecModeExec).Scan(&version)
-	return version, err
+	return version, true, err
 }
