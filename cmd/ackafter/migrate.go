@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/searchpath"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -19,6 +20,7 @@ func migrate(ctx context.Context, c *invocation) error {
 	if err := migrations.Apply(ctx, c.pool, migrations.Config{Schema: c.schema, Timeout: timeout, Strict: true}); err != nil {
 		return err
 	}
+	c.warn(searchpath.Warning(ctx, c.pool, c.schema))
 	features := migrations.Features()
 	for _, f := range features { // Apply skips features that the role may not create
 		if err := migrations.CheckFeature(ctx, c.pool, c.schema, f); err != nil {
