@@ -115,7 +115,18 @@ func TestPropertiesSurviveExportAndDiscard(t *testing.T) {
 	m, err := store.Get(t.Context(), "billing", page.Messages[0].ID)
 	require.NoError(t, err)
 	require.NoError(t, store.Discard(t.Context(), "billing", m.ID, "a test"))
-	require.Equal(t, 1, db.Int(t, "select count(*) from %s.discarded_messages where properties = $1", m.Properties))
+	require.Equal(t, 1, db.Int(t, "select count(*) from %s.discarded_messages where properties - 'discard_sequence' = $1", m.Properties))
+	discarded, err := store.Lookup(t.Context(), "billing", m.ID)
+	require.NoError(t, err)
+	require.Equal(t, m.Properties, discarded.Message.Properties)
+
+	_, err = store.RestoreAll(t.Context(), failures.Filter{})
+	require.NoError(t, err)
+	require.Equal(t, 1, db.Int(t, "select count(*) from %s.failed_messages where properties = $1", m.Properties))
+	export.Reset()
+	require.NoError(t, store.Export(t.Context(), &export, failures.Filter{}))
+	require.Contains(t, export.String(), `"content_encoding":"gzip"`)
+	require.NotContains(t, export.String(), "discard_sequence")
 }
 
 func TestDecodeRawAppliesEdits(t *testing.T) {
