@@ -2,6 +2,9 @@ package main
 
 import (
 	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/operatortest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/ui"
 )
 
 func TestStatusCommandsThroughPgBouncer(t *testing.T) {
@@ -142,4 +146,58 @@ func TestMessagePostponedBeforeAnotherWithItsKeyIsReported(t *testing.T) {
 	s.run(0, "status")
 	s.MustExec(t, "update %s.failed_messages set message_key = 'order-7'")
 	s.requireOutput(3, "status", `"refund" is postponed, and "payment" with the same key has waited behind it`)
+}
+
+func TestEveryToolDoubtsThePauseOfAnUnreadTopic(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	kafka := heartbeat.Sample{Streams: []string{"orders/0"}, StreamCount: 1}
+	webhooks := heartbeat.Sample{Subscriptions: []string{`webhook "shop" in db`}}
+	for _, c := range []struct {
+		reads        heartbeat.Sample
+		topic, doubt string
+		code         int
+		offered      string
+	}{
+		{kafka, "orders", "", exitOK, `<option value="orders">`},
+		{kafka, "order.placed", "no worker reads the topic", 3, `<option value="orders">`},
+		{webhooks, "orders/paid", "no worker reads the topic", exitOK, `<option value="shop">`},
+		{heartbeat.Sample{}, "payment.*", "looks like a wildcard", exitOK, "cannot be checked"},
+		{heartbeat.Sample{}, "payment.booked", "cannot be checked", exitOK, "cannot be checked"},
+	} {
+		s.MustExec(t, "delete from %s.workers; delete from %s.pauses")
+		c.reads.State = "running"
+		s.addWorker("a", "1 hour", heartbeat.Report{Sample: c.reads, Obeys: []string{c.topic}})
+		require.Contains(t, s.page("pause?subscriber=billing"), c.offered)
+
+		var stderr strings.Builder
+		args := []string{"pause", "billing", "--reason", "why", "--topic", c.topic}
+		require.Equal(t, c.code, run(t.Context(), process{nil, io.Discard, &stderr, s.getenv}, args), &stderr)
+		for _, output := range []string{stderr.String(), s.run(exitOK, "status"), s.page("workers")} {
+			require.Contains(t, output, c.doubt)
+			require.Equal(t, c.doubt != "", strings.Contains(output, "no worker reads") || strings.Contains(output, "cannot be checked"), output)
+		}
+	}
+}
+
+// request sends a request to the web UI.
+func (s *shell) request(method, path, form string) *httptest.ResponseRecorder {
+	s.t.Helper()
+	if s.web == nil {
+		var err error
+		s.web, err = ui.New(s.Pool, ui.Config{Schema: s.Schema, Actor: func(*http.Request) string { return "on-call" }})
+		require.NoError(s.t, err)
+	}
+	w := httptest.NewRecorder()
+	r := httptest.NewRequest(method, "/"+path, strings.NewReader(form))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	s.web.ServeHTTP(w, r)
+	return w
+}
+
+// page returns the HTML of a page of the web UI.
+func (s *shell) page(path string) string {
+	s.t.Helper()
+	w := s.request(http.MethodGet, path, "")
+	require.Equal(s.t, http.StatusOK, w.Code, "%s: %s", path, w.Body)
+	return w.Body.String()
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/checkpoint"
 	"github.com/ackafter/ackafter/internal/heartbeat"
+	"github.com/ackafter/ackafter/internal/sourcelink"
 )
 
 func subscriberWith(samples ...heartbeat.Sample) *Subscriber {
@@ -38,4 +39,25 @@ func TestWaitingRewindIsCriticalAtOnce(t *testing.T) {
 	require.Len(t, s.Findings, 1)
 	require.Equal(t, Critical, s.Findings[0].Level)
 	require.Contains(t, s.Findings[0].Advice, `--subscriber "billing" --yes`)
+}
+
+func TestPauseDoubt(t *testing.T) {
+	t.Parallel()
+	kafka := subscriberWith(heartbeat.Sample{Streams: []string{"orders/0"}, StreamCount: 1})
+	manyPartitions := subscriberWith(heartbeat.Sample{Streams: []string{"orders/0"}, StreamCount: 90,
+		Subscriptions: sourcelink.KafkaSubscriptions([]string{"kafka:9092"}, "billing", []string{"orders", "refunds", "eu-.*"})})
+	webhooks := subscriberWith(heartbeat.Sample{Subscriptions: []string{sourcelink.WebhookSubscriptionPrefix("shop") + " in db"}})
+	queue := subscriberWith(heartbeat.Sample{Subscriptions: []string{`queue "payments" in the vhost "/" at rabbit:5672`}})
+	require.Equal(t, []string{"orders", "refunds"}, manyPartitions.Topics())
+
+	require.Empty(t, queue.PauseDoubt(""))
+	require.Empty(t, kafka.PauseDoubt("orders"))
+	require.Empty(t, manyPartitions.PauseDoubt("refunds"))
+	require.Empty(t, webhooks.PauseDoubt("shop"))
+	require.Contains(t, kafka.PauseDoubt("order.placed"), `no worker reads the topic "order.placed": they read ["orders"]`)
+	require.Contains(t, webhooks.PauseDoubt("orders/paid"), `the name of its source, here ["shop"]`)
+	require.Contains(t, queue.PauseDoubt("payment.*"), "wildcard")
+	for _, s := range []*Subscriber{queue, manyPartitions, subscriberWith(), nil} {
+		require.Contains(t, s.PauseDoubt("payments"), "cannot be checked")
+	}
 }
