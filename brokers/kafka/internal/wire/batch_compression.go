@@ -44,13 +44,38 @@ func decompress(codec compress.Codec, data []byte, limit int) ([]byte, error) {
 			return nil, err
 		}
 	}
-	reader := codec.NewReader(bytes.NewReader(data))
-	var plain bytes.Buffer
-	n, err := plain.ReadFrom(io.LimitReader(reader, int64(limit)+1))
-	if err = errors.Join(err, reader.Close()); err == nil && n > int64(limit) {
-		err = errTooLarge
+	plain, size, err := readStart(codec, data, limit)
+	switch {
+	case err != nil:
+		return nil, err
+	case size > int64(limit):
+		return nil, errTooLarge
+	case size == int64(len(plain)):
+		return plain, nil
 	}
-	return plain.Bytes(), err
+	reader := codec.NewReader(bytes.NewReader(data))
+	plain = make([]byte, size)
+	_, err = io.ReadFull(reader, plain)
+	return plain, errors.Join(err, reader.Close())
+}
+
+// onePassBytes is the size up to which a batch is decompressed into a growing buffer, which allocates several times
+// its content. A larger batch is measured first, so that rejecting it takes little memory. The margin
+// keeps a bytes.Buffer from doubling once more.
+const onePassBytes = 8<<20 - 2*bytes.MinRead
+
+// readStart returns the first onePassBytes of the decompressed data, and its whole size. It stops counting above limit.
+func readStart(codec compress.Codec, data []byte, limit int) (start []byte, size int64, err error) {
+	reader := codec.NewReader(bytes.NewReader(data))
+	limited := io.LimitReader(reader, int64(limit)+1)
+	var buffer bytes.Buffer
+	size, err = buffer.ReadFrom(io.LimitReader(limited, onePassBytes))
+	if err == nil && size == onePassBytes {
+		var rest int64
+		rest, err = io.Copy(io.Discard, limited)
+		size += rest
+	}
+	return buffer.Bytes(), size, errors.Join(err, reader.Close())
 }
 
 // checkSnappy checks the decompressed size that data declares. The codec trusts that size, and
