@@ -116,29 +116,31 @@ func (h *Handler) causes(ctx context.Context, f failures.Filter, groups []failur
 	return causes, nil
 }
 
-// messageList is a page of messages, with the key of each.
+// messageList is a page of messages, with the key and the start of the body of each.
 type messageList struct {
 	failures.Page
-	Keys [][]byte
+	Previews    []operator.Preview
+	ShowsBodies bool
 }
 
 type (
-	pageReader func(context.Context, failures.Filter, failures.ListOptions) (failures.Page, error)
-	keyReader  func(context.Context, *pgxpool.Pool, string, []failures.Summary) ([][]byte, error)
+	pageReader    func(context.Context, failures.Filter, failures.ListOptions) (failures.Page, error)
+	previewReader func(context.Context, *pgxpool.Pool, string, []failures.Summary) ([]operator.Preview, error)
 )
 
 // messages returns a route that pages through the result of read.
-func (h *Handler) messages(title string, read pageReader, readKeys keyReader) route {
-	return route{get: filtered(func(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
+func (h *Handler) messages(title string, read pageReader, readPreviews previewReader) route {
+	return route{search: true, get: filtered(func(w http.ResponseWriter, r *http.Request, f failures.Filter) error {
 		list, err := read(r.Context(), f, failures.ListOptions{Limit: pageSize, After: failures.Cursor(r.URL.Query().Get("after"))})
 		if err != nil {
 			return err
 		}
-		keys, err := readKeys(r.Context(), h.pool, h.cfg.Schema, list.Messages)
+		previews, err := readPreviews(r.Context(), h.pool, h.cfg.Schema, list.Messages)
 		if err != nil {
 			return err
 		}
-		return h.render(w, r, page{Template: "messages", Title: title, Tab: "failed", Data: messageList{list, keys}})
+		data := messageList{Page: list, Previews: previews, ShowsBodies: h.cfg.FormatBody == nil}
+		return h.render(w, r, page{Template: "messages", Title: title, Tab: "failed", Data: data})
 	})}
 }
 

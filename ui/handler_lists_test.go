@@ -61,7 +61,7 @@ func TestListsShowTheKeyOfEachMessage(t *testing.T) {
 	requireKeys := func(path string) {
 		page := s.get(200, path)
 		for _, c := range cases {
-			require.Regexp(t, regexp.QuoteMeta(c.cell)+`\s*<td class="nowrap">`+c.subscriber, page)
+			require.Regexp(t, regexp.QuoteMeta(c.cell)+`\s*<td class="subscriber"><span>`+c.subscriber, page)
 		}
 	}
 	requireKeys("messages")

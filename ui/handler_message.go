@@ -21,7 +21,7 @@ func (h *Handler) messageNotFound(ctx context.Context, subscriber, id string, hi
 }
 
 func (h *Handler) find(w http.ResponseWriter, r *http.Request) error {
-	id := r.URL.Query().Get("id")
+	id := operator.ResolveID(r.Context(), h.store, r.URL.Query().Get("id"))
 	found, err := h.store.Find(r.Context(), id)
 	bare := strings.Trim(id, " \t\r\n\"'")
 	if len(found) == 0 && bare != id { // pasted from a log with quotes or spaces

@@ -69,6 +69,7 @@ func findRecords(ctx context.Context, c *invocation, subscriber, id string) ([]f
 
 // findMessage returns the single message that has this ID and one of the given states.
 func findMessage(ctx context.Context, c *invocation, subscriber, id string, states ...failures.State) (*failures.Message, error) {
+	id = operator.ResolveID(ctx, c.store, id)
 	records, err := findRecords(ctx, c, subscriber, id)
 	if err != nil {
 		return nil, err
@@ -111,7 +112,7 @@ func showMessage(ctx context.Context, c *invocation) error {
 		}
 		return writeBody(c, m)
 	}
-	records, err := findRecords(ctx, c, name, c.id)
+	records, err := findRecords(ctx, c, name, operator.ResolveID(ctx, c.store, c.id))
 	if err != nil {
 		return err
 	}

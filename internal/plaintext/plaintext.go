@@ -23,6 +23,30 @@ func needsEscape(r rune) bool {
 // Line replaces control characters and invalid UTF-8 in s with Go escape sequences.
 func Line(s string) string { return escape(s, "") }
 
+// Escapes matches the escape sequences that [Line] writes, and others that look like them.
+const Escapes = `\\(?:[abfnrtv]|x[0-9a-f]{2}|u[0-9a-f]{4})`
+
+var escapeSequence = regexp.MustCompile(Escapes)
+
+// Unescape is the inverse of [Line]. Line does not escape a backslash, so s may also stand for itself.
+func Unescape(s string) string {
+	return escapeSequence.ReplaceAllStringFunc(s, func(sequence string) string {
+		char, err := strconv.Unquote(`"` + sequence + `"`)
+		if err != nil || Line(char) != sequence {
+			return sequence
+		}
+		return char
+	})
+}
+
+// Spaces are the characters that a browser or [Collapse] shows as one space.
+const Spaces = " \t\n\v\f\r"
+
+// Collapse replaces each run of Spaces with one space, and removes those at both ends.
+func Collapse(s string) string {
+	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return strings.ContainsRune(Spaces, r) }), " ")
+}
+
 var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
 
 // ShellWord returns s as one word for a POSIX shell, for a command that an operator will paste.

@@ -35,3 +35,13 @@ func FuzzEscaping(f *testing.F) {
 		require.Equal(t, string([]rune(s)), back)
 	})
 }
+
+func FuzzUnescape(f *testing.F) {
+	f.Add("a\tb\x00\xff\u202e größe")
+	f.Fuzz(func(t *testing.T, s string) {
+		unescaped := Unescape(Line(s))
+		if !strings.Contains(s, `\`) && unescaped != s {
+			t.Errorf("%q becomes %q", s, unescaped)
+		}
+	})
+}
