@@ -1,0 +1,37 @@
+package main
+
+import (
+	"context"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/steps"
+)
+
+func TestResolvedResultIsCheckedAgainstTheStepsType(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	store, err := steps.New(s.Pool, steps.Config{Schema: s.Schema})
+	require.NoError(t, err)
+	defer store.Close()
+	type receipt struct{ Cents int }
+	charge := func() (receipt, error) {
+		timeOut := func(context.Context, string) (receipt, error) { return receipt{}, io.EOF }
+		return steps.Do(t.Context(), store.Of("billing", "pay-1"), "charge", timeOut, steps.WithoutKeys())
+	}
+	_, err = charge()
+	require.ErrorIs(t, err, steps.ErrUncertain)
+
+	const resolve = "steps resolve pay-1 --scope billing --step charge --result"
+	s.run(0, resolve, `{"amount": 1250}`)
+	_, err = charge()
+	require.ErrorContains(t, err, `{"Cents": int}`)
+	s.requireOutput(0, "steps show pay-1", "result entered by an operator")
+
+	s.run(0, resolve, `{"Cents": 1250}`)
+	got, err := charge()
+	require.NoError(t, err)
+	require.Equal(t, receipt{1250}, got)
+}

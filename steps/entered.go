@@ -1,0 +1,50 @@
+package steps
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+)
+
+// enteredNote ends the error column of a step whose result an operator has entered in the CLI. It is stored data
+// and must not change. Earlier releases interpret only the beginning of that column.
+const (
+	enteredNote   = "result entered by an operator"
+	noteSeparator = "; "
+)
+
+// storedResult is the result of a step, before it is decoded.
+type storedResult struct {
+	json    []byte
+	entered bool // by an operator
+}
+
+func (r *row) storedResult() storedResult { return storedResult{r.result, r.entered} }
+
+// errorColumn returns the value to store in the error column.
+func (r *row) errorColumn() string {
+	switch {
+	case !r.entered || r.result == nil:
+		return r.lastError
+	case r.lastError == "":
+		return enteredNote
+	}
+	return r.lastError + noteSeparator + enteredNote
+}
+
+// splitErrorColumn is the inverse of errorColumn, for a row whose lastError holds the whole column.
+func (r *row) splitErrorColumn() {
+	if rest, found := strings.CutSuffix(r.lastError, enteredNote); found && r.result != nil {
+		r.lastError = strings.TrimSuffix(rest, noteSeparator)
+		r.entered = true
+	}
+}
+
+// sameJSON reports whether a and b differ at most in white space.
+func sameJSON(a, b []byte) bool {
+	var compactA, compactB bytes.Buffer
+	if json.Compact(&compactA, a) != nil || json.Compact(&compactB, b) != nil {
+		return false
+	}
+	return bytes.Equal(compactA.Bytes(), compactB.Bytes())
+}

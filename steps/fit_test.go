@@ -1,0 +1,154 @@
+package steps_test
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
+	"github.com/ackafter/ackafter/steps"
+)
+
+type chargeReceipt struct {
+	ChargeID string
+	Cents    int64 `json:",omitempty"`
+}
+
+const (
+	providersJSON = `{"id": "ch_1", "amount": 1250}`
+	rightJSON     = `{"ChargeID": "ch_1", "Cents": 1250}`
+	fitWarning    = "unknown members, and leaves fields empty"
+)
+
+// enter resolves the step as the CLI does.
+func (o *order) enter(result string) {
+	o.NoError(steps.Resolve(steprow.WithEnteredResult(o.t.Context()), o.scope, "charge", []byte(result)))
+}
+
+func resultAs[T any](o *order) (T, error) {
+	return steps.Do(o.t.Context(), o.store.Of("billing", o.id), "charge", func(context.Context, string) (zero T, _ error) { return zero, io.EOF })
+}
+
+func errorAs[T any](o *order) error {
+	_, err := resultAs[T](o)
+	return err
+}
+
+func TestEnteredResultMustFitItsType(t *testing.T) {
+	type tagged struct {
+		ID string `json:"id"`
+	}
+	type embedding struct {
+		*embedding
+		tagged
+		Note string
+	}
+	run := orders(t)
+	for _, c := range []struct {
+		result  string
+		decode  func(*order) error
+		outcome string
+	}{
+		{rightJSON, errorAs[chargeReceipt], "fits"},
+		{`{"chargeid": "ch_1", "cents": 1, "status": "paid"}`, errorAs[chargeReceipt], "fits"},
+		{`{"ChargeID": "ch_1"}`, errorAs[chargeReceipt], "fits"},
+		{`{}`, errorAs[chargeReceipt], "fits"},
+		{providersJSON, errorAs[struct{}], "fits"},
+		{providersJSON, errorAs[map[string]any], "fits"},
+		{providersJSON, errorAs[tagged], "fits"},
+		{`{"At": "2026-01-01T00:00:00Z"}`, errorAs[struct{ At time.Time }], "fits"},
+		{providersJSON, errorAs[embedding], "warning"},
+		{`{"ChargeID": "ch_1", "amount": 1250}`, errorAs[chargeReceipt], "warning"},
+		{providersJSON, errorAs[chargeReceipt], "error"},
+		{providersJSON, errorAs[*chargeReceipt], "error"},
+		{`{"ChargeID": null, "amount": 1250}`, errorAs[chargeReceipt], "error"},
+		{`{"charge_id": "ch_1", "cents": 1250}`, errorAs[chargeReceipt], "error"},
+		{"[" + providersJSON + "]", errorAs[[]chargeReceipt], "error"},
+		{`{"Charge": ` + providersJSON + "}", errorAs[struct{ Charge chargeReceipt }], "error"},
+		{`"ch_1"`, errorAs[chargeReceipt], "error"},
+	} {
+		run(c.outcome, func(o *order) {
+			o.Error(o.do(losesResponse))
+			o.enter(c.result)
+			if err := c.decode(o); c.outcome == "error" {
+				o.ErrorContains(err, `{"ChargeID": string, "Cents": int64}`, c.result)
+				o.True(consumer.IsPermanent(err))
+			} else {
+				o.NoError(err, c.result)
+			}
+			o.Equal(c.outcome == "warning", strings.Contains(o.log.String(), fitWarning), c.result)
+		})
+	}
+}
+
+func TestEnteredResultIsRepairedByAnother(t *testing.T) {
+	run := orders(t)
+	run("Do", func(o *order) {
+		o.Error(o.do(losesResponse))
+		for range 2 {
+			o.enter(providersJSON)
+			o.Error(errorAs[chargeReceipt](o))
+		}
+		o.enter(rightJSON)
+		got, err := resultAs[chargeReceipt](o)
+		o.NoError(err)
+		o.Equal(chargeReceipt{"ch_1", 1250}, got)
+	})
+	run("Undo", func(o *order) {
+		var refunds []chargeReceipt
+		undo := func() error {
+			return steps.Undo(o.t.Context(), o.scope, "charge", func(_ context.Context, _ string, r chargeReceipt) error {
+				refunds = append(refunds, r)
+				return nil
+			})
+		}
+		o.Error(o.do(losesResponse))
+		for range 2 { // in the states done and undoing
+			o.enter(providersJSON)
+			o.ErrorContains(undo(), "does not fit")
+			o.ErrorContains(undo(), "does not fit")
+		}
+		o.enter(rightJSON)
+		o.NoError(undo())
+		o.Equal([]chargeReceipt{{"ch_1", 1250}}, refunds)
+	})
+}
+
+func TestResultOfAProgramIsNeverRejected(t *testing.T) {
+	run := orders(t)
+	storeByCall := func(o *order) {
+		_, err := steps.Do(o.t.Context(), o.scope, "charge", func(context.Context, string) (map[string]int, error) { return map[string]int{"amount": 1}, nil })
+		o.NoError(err)
+	}
+	for name, store := range map[string]func(*order){
+		"Resolve": func(o *order) {
+			o.Error(o.do(losesResponse))
+			o.NoError(o.resolve(providersJSON + "  "))
+		},
+		"Resolve after an operator": func(o *order) {
+			o.Error(o.do(losesResponse))
+			o.enter(providersJSON)
+			o.NoError(o.resolve(providersJSON))
+		},
+		"a call of an earlier type": storeByCall,
+		"a call whose result an operator repeats": func(o *order) {
+			storeByCall(o)
+			o.enter(`{"amount": 1}`)
+		},
+		"a call after a reset": func(o *order) {
+			o.Error(o.do(losesResponse))
+			o.enter(providersJSON)
+			o.NoError(steps.Reset(o.t.Context(), o.scope, "charge"))
+			storeByCall(o)
+		},
+	} {
+		run(name, func(o *order) {
+			store(o)
+			o.NoError(errorAs[chargeReceipt](o))
+			o.Contains(o.log.String(), fitWarning)
+		})
+	}
+}
