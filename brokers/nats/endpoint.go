@@ -30,6 +30,8 @@ func (e endpoint) validate(config string) error {
 		return nil
 	case e.url == "":
 		return fmt.Errorf(`nats: %s.URL is empty: set it to an address such as "nats://localhost:4222", or set JetStream`, config)
+	case e.hosts() == nil && strings.IndexAny(strings.TrimSpace(e.url), `"'`) == 0:
+		return fmt.Errorf("nats: %s.URL is in quotes: remove them", config)
 	case e.hosts() == nil: // the URL may hold a password, so the error must not quote it
 		return fmt.Errorf(`nats: %s.URL must look like "nats://user:password@host:4222", with the scheme nats, tls, ws or wss; `+
 			"percent-encode special characters in the password", config)

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/ackafter/ackafter/internal/validate"
 )
 
 var errURLEncoding = errors.New("rabbitmq: Config.URL cannot be parsed: the format is amqp://user:password@host:port/vhost, and every reserved character (such as @ : / ? # %) in user, password or vhost must be percent-encoded; net/url.UserPassword does that")
@@ -35,6 +37,9 @@ func splitURLs(list string) (urls []string) {
 
 // parseNodes returns the nodes in c.URL.
 func parseNodes(c Config) ([]node, error) {
+	if err := validate.Address(c.URL); err != nil {
+		return nil, fmt.Errorf("rabbitmq: Config.URL: %w", err)
+	}
 	urls := splitURLs(c.URL)
 	nodes := make([]node, len(urls))
 	for i, raw := range urls {

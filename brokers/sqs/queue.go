@@ -23,10 +23,13 @@ const (
 var queuePattern = regexp.MustCompile(`^(https?://\S+/)?[\w-]{1,80}(\.fifo)?$`)
 
 func checkQueue(field, queue string) error {
-	if !queuePattern.MatchString(queue) {
-		return fmt.Errorf("sqs: %s is %.200q, but must be a queue's URL or name (up to 80 letters, digits, - and _)", field, queue)
+	switch {
+	case queuePattern.MatchString(queue):
+		return nil
+	case queuePattern.MatchString(strings.Trim(queue, "\"' \t\r\n")):
+		return fmt.Errorf("sqs: %s is %.200q: remove the quotes, spaces or line break around the queue's URL or name", field, queue)
 	}
-	return nil
+	return fmt.Errorf("sqs: %s is %.200q, but must be a queue's URL or name (up to 80 letters, digits, - and _)", field, queue)
 }
 
 func queueName(queue string) string { return path.Base(queue) }

@@ -37,6 +37,9 @@ func check(ctx context.Context, c *invocation) error {
 	if err := brokers.apply(&d, c.getenv); err != nil {
 		return err
 	}
+	if len(d.Kafka.Topics) > 0 && len(d.Kafka.Brokers) > 0 {
+		c.warn(brokers.kafkaListWarning(c.getenv))
+	}
 	findings := doctor.Check(ctx, d)
 	err := c.print(findings, func(t *printer) {
 		for _, f := range findings {

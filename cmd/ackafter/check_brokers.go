@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/segmentio/kafka-go/sasl"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/ackafter/ackafter/cmd/ackafter/internal/doctor"
 	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/validate"
 )
 
 // brokerFlags are the connection settings of the check command.
@@ -38,17 +41,30 @@ func newBrokerFlags(flags *flag.FlagSet) *brokerFlags {
 // apply copies the parsed flags to d, and returns a usage error for invalid ones.
 func (b *brokerFlags) apply(d *doctor.Deployment, getenv func(string) string) error {
 	var saslErr, kafkaErr, rabbitMQErr error
-	d.Kafka.Brokers = operator.List(cmp.Or(b.kafka, getenv("KAFKA_BROKERS")))
+	d.Kafka.Brokers = operator.List(plaintext.Collapse(b.kafkaList(getenv)))
 	d.Kafka.SASL, saslErr = saslMechanism(b.mechanism, getenv("KAFKA_USERNAME"), getenv("KAFKA_PASSWORD"))
 	if b.kafkaTLS || b.kafkaFiles.isSet() {
 		d.Kafka.TLS, kafkaErr = b.kafkaFiles.load()
 	}
-	d.RabbitMQ.URL = cmp.Or(b.rabbitMQ, getenv("RABBITMQ_MANAGEMENT_URL"))
+	d.RabbitMQ.URL = strings.TrimSpace(cmp.Or(b.rabbitMQ, getenv("RABBITMQ_MANAGEMENT_URL")))
 	if b.rabbitMQFiles.isSet() && !strings.HasPrefix(strings.ToLower(d.RabbitMQ.URL), "https://") {
 		return usagef("--rabbitmq-ca and --rabbitmq-cert require an https:// address in --rabbitmq")
 	}
 	d.RabbitMQ.TLS, rabbitMQErr = b.rabbitMQFiles.load()
 	return errors.Join(saslErr, kafkaErr, rabbitMQErr)
+}
+
+func (b *brokerFlags) kafkaList(getenv func(string) string) string {
+	return cmp.Or(b.kafka, getenv("KAFKA_BROKERS"))
+}
+
+// kafkaListWarning reports a list that check accepts, although kafka.Config.Brokers would reject its entries.
+func (b *brokerFlags) kafkaListWarning(getenv func(string) string) string {
+	isInvalid := func(broker string) bool { return !validate.IsHostPort(broker) }
+	if !slices.ContainsFunc(strings.Split(b.kafkaList(getenv), ","), isInvalid) {
+		return ""
+	}
+	return "Warning: package kafka rejects this list of brokers if your program splits it at commas. Each entry must have the form host:port."
 }
 
 // saslMechanism returns nil if name and user are both empty.

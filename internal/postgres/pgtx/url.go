@@ -3,6 +3,7 @@ package pgtx
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"regexp"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/validate"
 )
 
 var errMalformedURL = errors.New("invalid connection string: it must look like postgres://user:password@host:5432/database, " +
@@ -21,8 +23,12 @@ var errMalformedURL = errors.New("invalid connection string: it must look like p
 // ParseConfig is [pgxpool.ParseConfig] for a string that may be malformed. Neither its errors nor those
 // of the pool show the password. It rejects a string from which pgx would take a part of the password as
 // the host, the user, the database or a setting. If that is only one of two plausible readings, it sets
-// BeforeConnect to withhold the cause of connection errors.
+// BeforeConnect to withhold the cause of connection errors. It applies [TrimURL].
 func ParseConfig(url string) (*pgxpool.Config, error) {
+	if err := validate.Address(url); err != nil {
+		return nil, fmt.Errorf("invalid connection string: %w", err)
+	}
+	url = TrimURL(url)
 	cfg, err := pgxpool.ParseConfig(url)
 	if err != nil {
 		return nil, explainParseError(err)
@@ -34,6 +40,15 @@ func ParseConfig(url string) (*pgxpool.Config, error) {
 		cfg.BeforeConnect = withholdErrors()
 	}
 	return cfg, nil
+}
+
+// TrimURL removes the spaces and line breaks around a connection string, which secrets and env files often add.
+func TrimURL(url string) string {
+	trimmed := strings.TrimSpace(url)
+	if strings.HasSuffix(trimmed, `\`) { // the space is escaped, and belongs to the last value
+		return strings.Trim(url, "\r\n")
+	}
+	return trimmed
 }
 
 var (
