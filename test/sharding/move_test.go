@@ -102,6 +102,13 @@ func TestMovingATenant(t *testing.T) {
 		from.Exec(`insert into {schema}.webhook_receipts (source, message_id, payload_hash) values ('shop', $1 || '/1001', '')`, tenant)
 		from.Exec(`insert into {schema}.entity_versions (subscriber_id, entity, version) values ('billing', $1 || '/1001', 1)`, tenant)
 	}
+	addStep := func(scopeID string, originID, originTenant string) {
+		from.Exec(`insert into {schema}.steps (scope, scope_id, step, state, call_key, revision, finished_at, origin_id, origin_tenant)
+			values ('orders', $1, 'ship', 'done', $1, 1, now(), nullif($2, ''), nullif($3, ''))`, scopeID, originID, originTenant)
+	}
+	addStep("of a message", "4:acme/shipment-1001", "")
+	addStep("acme/of a scope", "", "")
+	addStep("acme/of a request whose key stays", "key", "support")
 	before := map[string][]string{}
 	rowsOf := func(s *shard, table string) []string {
 		return s.Strings(`select (to_jsonb(r) - 'seq' - 'sequence')::text from {schema}.` + table + ` r`)
@@ -117,6 +124,7 @@ func TestMovingATenant(t *testing.T) {
 		require.NotEmpty(t, rowsOf(from, table), table)
 		require.ElementsMatch(t, rows, slices.Concat(rowsOf(from, table), rowsOf(to, table)), table)
 	}
+	require.ElementsMatch(t, []string{"of a message", "acme/of a scope"}, to.Strings(`select scope_id from {schema}.steps where step = 'ship'`))
 	to.RequireIntact(servicetest.Acme)
 	from.RequireIntact(servicetest.AcmeEU)
 
