@@ -4,6 +4,7 @@ package docs
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -92,6 +93,25 @@ func TestErasureKeepsAnOrphanUntilItIsRefunded(t *testing.T) {
 		cmd := e.psql(script, customer)
 		cmd.Env = append(cmd.Env, "schema=ackafter")
 		require.Error(t, cmd.Run(), "a wrong schema must not look like a success")
+	}
+}
+
+func TestErasureRemovesAnOrphanThatAnOperatorHasResolved(t *testing.T) {
+	t.Parallel()
+	e := newErasure(t)
+	store, err := steps.New(e.service.Pool, steps.Config{Schema: e.service.Schema})
+	require.NoError(t, err)
+	defer store.Close()
+	booked := json.RawMessage(`"ch_1"`)
+	for tenant, result := range map[string]json.RawMessage{servicetest.Acme: booked, servicetest.AcmeEU: nil} {
+		customer := servicetest.Customer(tenant)
+		scopeID := e.service.Strings(`select scope_id from {schema}.steps where origin_id = $1`, customer)[0]
+		require.NoError(t, steps.Resolve(t.Context(), store.Of("request/checkout", scopeID), "charge", result))
+
+		e.run(e.erase, customer)
+		e.run(e.eraseNames, customer)
+
+		require.Empty(t, e.run(e.find, customer))
 	}
 }
 
