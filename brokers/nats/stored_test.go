@@ -1,0 +1,24 @@
+package nats_test
+
+import (
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/ackafter/ackafter/brokers/brokertest"
+	"github.com/ackafter/ackafter/brokers/nats"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/testutil/storedtest"
+)
+
+func TestStoredMessageReadsLikeALiveOne(t *testing.T) {
+	t.Parallel()
+	storedtest.Run(t, storedtest.Subject{
+		New: func(t *testing.T) brokertest.Harness {
+			b := newBroker(t, jetstream.ConsumerConfig{})
+			return brokertest.Harness{Source: b.source(nats.Config{}), Publish: leasetest.PublishTo(newPublisher(t, b.url), subject)}
+		},
+		OwnID: consumer.PositionID,
+	})
+}
