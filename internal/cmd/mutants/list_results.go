@@ -1,0 +1,33 @@
+package main
+
+// resultsMutants let a setting or a retry change a handler's result, or hide a mistake that does.
+var resultsMutants = []mutant{
+	{"results: a step runs in a batch", "consumer/batch_switch.go",
+		"if !ok || !batched {", "if !ok || batched {", "./test/equivalence", "TestHandlers/^a_charge_for_an_earlier/^batches$"},
+	{"results: batches continue after a step", "consumer/batch_switch.go",
+		"s.off.CompareAndSwap(false, true)", "false", "./steps", "StepEndsBatches"},
+	{"results: a refused step leaves its handler running", "consumer/batch_switch.go",
+		"\tcancel()\n", "\t_ = cancel\n", "./steps", "StepEndsBatches"},
+	{"results: a step without the handler's context runs in a batch", "steps/scope_operation.go",
+		"return sc.usage.caller.Load()", "return nil", "./steps", "StepEndsBatches/detached"},
+	{"results: a savepoint hides a batch's lock timeout", "internal/postgres/txguard/guard.go",
+		"g.recordConflict(err)", "", "./test/equivalence", "TestHandlers/savepoint_that_takes_any_error/^batches$"},
+	{"results: a batch with one new message hides its lock timeout", "inbox/session.go",
+		"attempt.Batched = len(c.ids) > 1", "", "./steps", "ConflictInABatch/ignore"},
+	{"results: nowait splits a batch", "internal/postgres/txguard/conflict.go",
+		" && !pgerr.IsNoWait(err)", "", "./steps", "NoWaitKeepsItsBatch"},
+	{"results: a retry loses the exact time", "consumer/properties.go",
+		"m.Time = exact", "", "./test/equivalence", "StoredMessageReads"},
+	{"results: a retry loses an SNS envelope", "brokers/sqs/source_raw.go",
+		"err != nil || stored.SNS == nil", "err != nil || stored.SNS != nil", "module brokers/sqs", "StoredNotificationKeeps"},
+	{"results: a stored SQS message has no assigned ID", "brokers/sqs/message.go",
+		`"queue "+m.Topic+" #"`, `"queue #"`, "module brokers/sqs", "StoredMessageKeeps"},
+	{"results: a stored Pub/Sub message has no assigned ID", "brokers/pubsub/message.go",
+		`"subscription "+m.Topic+" #"`, `"subscription #"`, "module brokers/pubsub", "StoredMessageReads.*/retry"},
+	{"results: a key in several partitions causes no warning", "consumer/fetcher.go",
+		"f.spread.observe(ctx, s.log, m)", "", "./brokers/kafka", "ProducerThatIgnoresKeys"},
+	{"results: a wrong Mux.Type causes no warning", "consumer/mux.go",
+		"warnSkippedUntyped(ctx)", "", "./consumer", "MuxWarnsOfATypeFunction"},
+	{"results: a renamed consumer is advised to take a new group", "internal/checkpoint/start.go",
+		"restore its name and keep the group", "take a new group", "./brokers/kafka", "TestRewind$/RenamedSubscriber"},
+}
