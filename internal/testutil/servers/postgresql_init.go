@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 )
@@ -29,7 +30,7 @@ func (p *PostgreSQL) create(ctx context.Context) error {
 	}
 	// --no-sync: a test cluster need not survive a power failure.
 	name := "initdb"
-	args := []string{"--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync"}
+	args := []string{"--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=" + linguisticLocale(ctx), "--no-sync"}
 	if p.config.Primary != "" {
 		name = "pg_basebackup"
 		args = []string{"--dbname=postgres://postgres@" + p.config.Primary, "--write-recovery-conf", "--checkpoint=fast", "--no-sync"}
@@ -46,6 +47,18 @@ func (p *PostgreSQL) create(ctx context.Context) error {
 		return fmt.Errorf("name the new cluster: %w", err)
 	}
 	return nil
+}
+
+// linguisticLocale returns the locale of the usual images and hosted servers if the machine has it, and otherwise "C".
+// The two differ in the order of text, and in the case of letters beyond ASCII.
+func linguisticLocale(ctx context.Context) string {
+	installed, _ := exec.CommandContext(ctx, "locale", "-a").Output() // without that program, only C is certain
+	for name := range strings.FieldsSeq(string(installed)) {
+		if name == "en_US.utf8" || name == "en_US.UTF-8" {
+			return name
+		}
+	}
+	return "C"
 }
 
 // checkVersion detects data from another major version. The server's own error gives no remedy.
