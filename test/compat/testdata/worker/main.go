@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -21,6 +22,9 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/migrations"
 )
+
+// sent is a time whose nanoseconds and zone do not fit the column message_time.
+var sent = time.Date(2026, 2, 28, 23, 59, 58, 987654321, time.FixedZone("", 5*3600+45*60))
 
 func main() {
 	ctx, schema := context.Background(), os.Args[1]
@@ -39,6 +43,9 @@ func main() {
 			if strings.HasPrefix(m.ID, "bad") && m.Attempt == 1 {
 				return consumer.Permanent(errors.New("not yet"))
 			}
+			if m.Time.Sub(sent).Abs() >= time.Microsecond {
+				return fmt.Errorf("the message has the time %v", m.Time)
+			}
 			_, err := tx.Exec(ctx, "insert into "+schema+".effects values ($1, $2, $3)", m.ID, string(m.Body), m.Headers.Get("h"))
 			return err
 		}),
@@ -49,7 +56,7 @@ func main() {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); fmt.Println("done") {
 		switch verb, id, _ := strings.Cut(lines.Text(), " "); verb {
 		case "deliver":
-			broker.Publish(&consumer.Message{ID: id, Body: []byte(id), Headers: consumer.Headers{{Key: "h", Value: []byte(id)}}})
+			broker.Publish(&consumer.Message{ID: id, Time: sent, Body: []byte(id), Headers: consumer.Headers{{Key: "h", Value: []byte(id)}}})
 			check(broker.Drained(ctx))
 		case "retry":
 			check(store.Retry(ctx, "billing", id))
