@@ -15,7 +15,7 @@ func TestKeyAgesDuringALookup(t *testing.T) {
 	for lookupTakes, want := range map[time.Duration]error{time.Second: nil, 20 * time.Second: ErrInProgress} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &step{keyLifetime: 100 * time.Second}
-			s.cfg = Config{CallTimeout: 30 * time.Second, SettleTime: time.Minute}
+			s.cfg = &Config{CallTimeout: 30 * time.Second, SettleTime: time.Minute}
 			s.lookup = func(context.Context, string) ([]byte, error) {
 				time.Sleep(lookupTakes)
 				return nil, nil
