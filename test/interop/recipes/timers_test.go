@@ -13,6 +13,8 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
+//lint:file-ignore SA4006 The block of the manual shows three separate calls, without their error handling.
+
 // placeAndPay is the block of "Scheduled events" in docs/outbox.md.
 func placeAndPay(ctx context.Context, tx pgx.Tx, tenant, orderID string, body []byte) (wasCanceled, wasMoved bool, err error) {
 	id := tenant + "/expire-" + orderID
