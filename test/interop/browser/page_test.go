@@ -30,7 +30,9 @@ func TestInChromium(t *testing.T) {
 	t.Run("the tables of the overview fit their cards", func(t *testing.T) { wideTables(t, newTab(t, page)) })
 	t.Run("periodic jobs have compact rows", func(t *testing.T) { jobsTable(t, newTab(t, page)) })
 	t.Run("a failed message's key leads to its timer", func(t *testing.T) { cancelTimer(t, newTab(t, page), "desktop") })
+	t.Run("a copied error is found and retried by keyboard", func(t *testing.T) { retryByKeyboard(t, newTab(t, page), "desktop") })
 	page.MustSetViewport(390, 800, 1, false)
+	t.Run("the same works in a narrow window", func(t *testing.T) { retryByKeyboard(t, newTab(t, page), "phone") })
 	t.Run("a timer is canceled on a phone", func(t *testing.T) { cancelTimer(t, newTab(t, page), "phone") })
 	t.Run("markup stays text, and fits a phone", func(t *testing.T) { markup(t, newTab(t, page)) })
 }
