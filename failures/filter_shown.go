@@ -109,30 +109,43 @@ func (s spelling) whole(text string) string {
 	return "^" + shownToken.ReplaceAllStringFunc(text, s.token) + "$"
 }
 
+// neighbors returns the tokens around the one at i. They are empty at the ends of the text.
+func neighbors(tokens []string, i int) (previous, next string) {
+	if i > 0 {
+		previous = tokens[i-1]
+	}
+	if i+1 < len(tokens) {
+		next = tokens[i+1]
+	}
+	return previous, next
+}
+
+func isWord(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+}
+
 // shownError returns the expression for a part of an error or of its pattern, or "" if text is a single word.
 // A pattern omits the quotes around the name of a table, column or constraint.
 func shownError(text string, ignoreCase bool) string {
-	isNoWord := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
-	if !strings.ContainsFunc(text, isNoWord) {
+	if isWord(text) {
 		return ""
 	}
 	s := spelling{ignoreCase: ignoreCase}
 	tokens := shownToken.FindAllString(text, -1)
 	var b strings.Builder
 	for i, token := range tokens {
-		isLast := i == len(tokens)-1
-		switch {
-		case isSpace(token) && i == 0: // the CLI indents an error
+		switch previous, next := neighbors(tokens, i); {
+		case isSpace(token) && previous == "": // the CLI indents an error
 			b.WriteString(`(?:^|` + space + `"?)`)
-		case isSpace(token) && isLast:
+		case isSpace(token) && next == "":
 			b.WriteString(`(?:$|"?` + space + `)`)
 		case isSpace(token):
 			b.WriteString(`"?` + space + `+"?`)
-		case token == "*" && !isLast && tokens[i+1] == `"`: // the end of a step's name
+		case token == "*" && next == `"`: // the end of a step's name
 			b.WriteString(`[^"]*`)
 		case token == "*":
 			b.WriteString(masked)
-		case token != `"` && strings.ContainsFunc(token, isNoWord):
+		case token != `"` && !isWord(token):
 			b.WriteString(`"?` + s.token(token))
 		default:
 			b.WriteString(s.token(token))
@@ -153,20 +166,12 @@ func shownBody(text string) (expression string, unchanged []string) {
 	var b strings.Builder
 	unchanged = []string{""}
 	for i, token := range tokens {
-		isLast := i == len(tokens)-1
-		besidePunctuation := (i > 0 && isJSONPunctuation(tokens[i-1])) || (!isLast && isJSONPunctuation(tokens[i+1]))
 		part := s.token(token)
 		switch {
 		case isJSONPunctuation(token):
 			part = space + "*" + part + space + "*"
-		case isSpace(token) && besidePunctuation:
-			part = ""
-		case isSpace(token) && i == 0:
-			part = `(?:^|[{\[:,]|` + space + `)`
-		case isSpace(token) && isLast:
-			part = `(?:$|[}\]:,]|` + space + `)`
 		case isSpace(token):
-			part = space + "+"
+			part = spaceInBody(neighbors(tokens, i))
 		case token == "&" || token == "<" || token == ">": // encoding/json escapes them
 			part = "(?:" + part + "|" + s.literal(fmt.Sprintf(`\u%04x`, token[0])) + ")"
 		}
@@ -178,6 +183,19 @@ func shownBody(text string) (expression string, unchanged []string) {
 		}
 	}
 	return b.String(), unchanged
+}
+
+// spaceInBody returns the expression for the spaces between two tokens. Indentation adds spaces only beside punctuation.
+func spaceInBody(previous, next string) string {
+	switch {
+	case isJSONPunctuation(previous) || isJSONPunctuation(next): // its own expression has the spaces
+		return ""
+	case previous == "":
+		return `(?:^|[{\[:,]|` + space + `)`
+	case next == "":
+		return `(?:$|[}\]:,]|` + space + `)`
+	}
+	return space + "+"
 }
 
 // acceptsShown reports whether text is also compared with the display of its field.
