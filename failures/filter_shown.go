@@ -124,12 +124,9 @@ func isWord(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 }
 
-// shownError returns the expression for a part of an error or of its pattern, or "" if text is a single word.
+// shownError returns the expression for a part of an error or of its pattern.
 // A pattern omits the quotes around the name of a table, column or constraint.
 func shownError(text string, ignoreCase bool) string {
-	if isWord(text) {
-		return ""
-	}
 	s := spelling{ignoreCase: ignoreCase}
 	tokens := shownToken.FindAllString(text, -1)
 	var b strings.Builder
@@ -152,6 +149,19 @@ func shownError(text string, ignoreCase bool) string {
 		}
 	}
 	return b.String()
+}
+
+// asciiWord matches an escape sequence, or else a word in its first group.
+var asciiWord = regexp.MustCompile(plaintext.Escapes + `|([A-Za-z0-9]+)`)
+
+// longestWord returns a word that every error which is displayed with text contains. It may be empty.
+func longestWord(text string) (longest string) {
+	for _, match := range asciiWord.FindAllStringSubmatch(text, -1) {
+		if len(match[1]) > len(longest) {
+			longest = match[1]
+		}
+	}
+	return longest
 }
 
 func isJSONPunctuation(token string) bool {
