@@ -69,7 +69,8 @@ var differenceCases = []handlerCase{
 		Name:    "equal notifications",
 		Listens: true,
 		Handle: func(ctx context.Context, c call) error {
-			return c.Exec(ctx, `select pg_notify($1, 'changed') where $2 = 1`, c.Channel, c.Account)
+			// All commits with notifications share one lock, for which another test must not split this batch.
+			return c.Exec(ctx, `select set_config('lock_timeout', '1min', true), pg_notify($1, 'changed') where $2 = 1`, c.Channel, c.Account)
 		},
 		InBatch: &equivalence.Difference{
 			Reason: "PostgreSQL sends equal notifications of one transaction once.",

@@ -50,6 +50,13 @@ var stepCases = []handlerCase{
 		}
 		return nil
 	}},
+	{Name: "a second provider without the handler's context", Handle: func(ctx context.Context, c call) error {
+		order := c.App.Steps().Of("orders", c.ID())
+		if callProvider(ctx, c, order, "card", "card") != nil {
+			return callProvider(context.Background(), c, order, "second provider", "second provider")
+		}
+		return nil
+	}},
 	{Name: "a charge whose error is permanent", Handle: func(ctx context.Context, c call) error {
 		return consumer.Permanent(charge("card")(ctx, c))
 	}},

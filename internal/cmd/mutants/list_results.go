@@ -10,6 +10,8 @@ var resultsMutants = []mutant{
 		"\tcancel()\n", "\t_ = cancel\n", "./steps", "StepEndsBatches"},
 	{"results: a step without the handler's context runs in a batch", "steps/scope_operation.go",
 		"return sc.usage.caller.Load()", "return nil", "./steps", "StepEndsBatches/detached"},
+	{"results: a fallback without the handler's context runs in a batch", "steps/scope_operation.go",
+		"sc.usage.caller.Store(caller)", "", "./test/equivalence", "TestHandlers/second_provider_without/^batches$"},
 	{"results: a savepoint hides a batch's lock timeout", "internal/postgres/txguard/guard.go",
 		"g.recordConflict(err)", "", "./test/equivalence", "TestHandlers/savepoint_that_takes_any_error/^batches$"},
 	{"results: a batch with one new message hides its lock timeout", "inbox/session.go",

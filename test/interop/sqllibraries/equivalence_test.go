@@ -1,0 +1,49 @@
+package sqllibraries
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"testing"
+
+	"gorm.io/gorm"
+
+	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/testutil/equivalence"
+	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+)
+
+// This extends test/equivalence, whose module lacks GORM.
+func TestGORMGivesTheSameResultInEveryMode(t *testing.T) {
+	t.Parallel()
+	pool := pgtest.Pool(t, pgtest.URL(t))
+	t.Cleanup(pool.Close)
+	db := openGORM(t, openSQL(t, pool))
+	add := func(id, cents int) func(*gorm.DB) error {
+		return func(g *gorm.DB) error {
+			return g.Model(&account{}).Where("id = ?", id).Update("balance", gorm.Expr("balance + ?", cents)).Error
+		}
+	}
+	// nested rejects a payment after any error of its nested transaction.
+	nested := func(change func(equivalence.Call) func(*gorm.DB) error) func(context.Context, equivalence.Call) error {
+		return func(ctx context.Context, c equivalence.Call) error {
+			if err := c.ReachFees(ctx); err != nil {
+				return err
+			}
+			return inbox.WithSQL(ctx, c.Tx, func(tx *sql.Tx) error {
+				g := gormOn(ctx, db, tx)
+				rejected := g.Transaction(change(c)) != nil
+				return g.Table("journal").Create(map[string]any{"payment": c.ID(), "entry": fmt.Sprint("rejected: ", rejected)}).Error
+			})
+		}
+	}
+	for _, c := range []equivalence.Case{
+		{Name: "an overdraft", Handle: nested(func(c equivalence.Call) func(*gorm.DB) error { return add(c.Account, -40) })},
+		{Name: "a busy row", BusyFees: true, Handle: nested(func(equivalence.Call) func(*gorm.DB) error { return add(equivalence.FeeAccount, 1) })},
+	} {
+		t.Run(c.Name, func(t *testing.T) {
+			t.Parallel()
+			equivalence.Run(t, c)
+		})
+	}
+}
