@@ -34,13 +34,14 @@ func Output(t *testing.T, examples ...func()) string {
 	return string(printed)
 }
 
-// Database returns the address of an empty database, which is dropped when the test ends.
-func Database(t *testing.T, databaseURL string) string {
+// Database returns the address of an empty database, which is dropped when the test ends. options are
+// clauses of CREATE DATABASE.
+func Database(t *testing.T, databaseURL string, options ...string) string {
 	t.Helper()
 	name := "test_" + strings.ToLower(rand.Text())
 	pool := pgtest.Pool(t, databaseURL)
 	t.Cleanup(pool.Close)
-	_, err := pool.Exec(t.Context(), "create database "+name)
+	_, err := pool.Exec(t.Context(), "create database "+name+" "+strings.Join(options, " "))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		_, err := pool.Exec(context.Background(), "drop database "+name+" with (force)")
