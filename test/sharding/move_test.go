@@ -109,6 +109,9 @@ func TestMovingATenant(t *testing.T) {
 	addStep("of a message", "4:acme/shipment-1001", "")
 	addStep("acme/of a scope", "", "")
 	addStep("acme/of a request whose key stays", "key", "support")
+	addStep("of a message whose ID is the tenant's name", "acme", "")
+	addStep("in a named scope", "a command without the tenant", "")
+	from.Exec(`update {schema}.steps set scope = 'acme/orders' where scope_id = 'in a named scope'`)
 	before := map[string][]string{}
 	rowsOf := func(s *shard, table string) []string {
 		return s.Strings(`select (to_jsonb(r) - 'seq' - 'sequence')::text from {schema}.` + table + ` r`)
@@ -124,7 +127,8 @@ func TestMovingATenant(t *testing.T) {
 		require.NotEmpty(t, rowsOf(from, table), table)
 		require.ElementsMatch(t, rows, slices.Concat(rowsOf(from, table), rowsOf(to, table)), table)
 	}
-	require.ElementsMatch(t, []string{"of a message", "acme/of a scope"}, to.Strings(`select scope_id from {schema}.steps where step = 'ship'`))
+	require.ElementsMatch(t, []string{"of a message", "acme/of a scope", "in a named scope"},
+		to.Strings(`select scope_id from {schema}.steps where step = 'ship'`))
 	to.RequireIntact(servicetest.Acme)
 	from.RequireIntact(servicetest.AcmeEU)
 
