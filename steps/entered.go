@@ -4,13 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"strings"
-)
 
-// enteredNote ends the error column of a step whose result an operator has entered in the CLI. It is stored data
-// and must not change. Earlier releases interpret only the beginning of that column.
-const (
-	enteredNote   = "result entered by an operator"
-	noteSeparator = "; "
+	"github.com/ackafter/ackafter/internal/postgres/steprow"
 )
 
 // storedResult is the result of a step, before it is decoded.
@@ -27,15 +22,15 @@ func (r *row) errorColumn() string {
 	case !r.entered || r.result == nil:
 		return r.lastError
 	case r.lastError == "":
-		return enteredNote
+		return steprow.EnteredNote
 	}
-	return r.lastError + noteSeparator + enteredNote
+	return r.lastError + steprow.NoteSeparator + steprow.EnteredNote
 }
 
 // splitErrorColumn is the inverse of errorColumn, for a row whose lastError holds the whole column.
 func (r *row) splitErrorColumn() {
-	if rest, found := strings.CutSuffix(r.lastError, enteredNote); found && r.result != nil {
-		r.lastError = strings.TrimSuffix(rest, noteSeparator)
+	if rest, found := strings.CutSuffix(r.lastError, steprow.EnteredNote); found && r.result != nil {
+		r.lastError = strings.TrimSuffix(rest, steprow.NoteSeparator)
 		r.entered = true
 	}
 }

@@ -28,7 +28,7 @@ func TestResolvedResultIsCheckedAgainstTheStepsType(t *testing.T) {
 	s.run(0, resolve, `{"amount": 1250}`)
 	_, err = charge()
 	require.ErrorContains(t, err, `{"Cents": int}`)
-	s.requireOutput(0, "steps show pay-1", "result entered by an operator")
+	require.NotContains(t, s.run(0, "steps show pay-1 --json"), "entered by an operator", "a script would take that note for an error")
 
 	s.run(0, resolve, `{"Cents": 1250}`)
 	got, err := charge()
