@@ -2,6 +2,8 @@ package main
 
 // neighborMutants break the handling of poolers, migrations, limits and schemas that a service already has.
 var neighborMutants = []mutant{
+	{"cache_describe: a failure refreshes the types of only one statement", "internal/postgres/txguard/conn.go",
+		"forgetDescriptions(c.Pooled.Conn())", "", "./inbox", "ModeCacheDescribeForgets"},
 	{"cache_describe: a queued statement is prepared", "internal/postgres/txguard/deferred_cache.go",
 		`name = "" //`, `_ = name //`, "./inbox", "ModeCacheDescribePrepares"},
 	{"cache_describe: the commit prepares a queued statement", "internal/postgres/txguard/deferred.go",
