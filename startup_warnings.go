@@ -20,7 +20,8 @@ func (a *App) warnOfSettings(ctx context.Context) {
 	if warning := searchpath.Warning(ctx, conn, a.cfg.Schema); warning != "" {
 		a.cfg.Logger.WarnContext(ctx, warning)
 	}
-	if warning := pgtx.PoolerWarning(ctx, conn.Conn(), false); warning != "" {
+	// The other warnings are conditional, and describe a failure that is not silent.
+	if warning := pgtx.PoolerWarning(ctx, conn.Conn(), false); warning == pgtx.SharedStatements || warning == pgtx.SplitStatements {
 		a.cfg.Logger.WarnContext(ctx, warning)
 	}
 }

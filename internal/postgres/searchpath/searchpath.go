@@ -54,6 +54,7 @@ func Warning(ctx context.Context, db migrations.Queryer, schema string) string {
 		return ""
 	}
 	return fmt.Sprintf("the library's schema %q comes before %q in the search_path of the role %q, so tables such as %q can be hidden, "+
-		"and your migration tool can create them again, empty: take it out of the search_path, as with: alter role %s set search_path = %s",
+		"and your migration tool can create them again, empty: first move any tables or rows of your own out of that schema, "+
+		"and then take it out of the search_path, as with: alter role %s set search_path = %s",
 		schema, displaced, role, table, pgx.Identifier{role}.Sanitize(), path)
 }
