@@ -41,8 +41,8 @@ func TestEnteredResultMustFitItsType(t *testing.T) {
 	type tagged struct {
 		ID string `json:"id"`
 	}
-	type embedding struct {
-		*embedding
+	type Embedding struct {
+		*Embedding
 		tagged
 		Note string
 	}
@@ -60,7 +60,7 @@ func TestEnteredResultMustFitItsType(t *testing.T) {
 		{providersJSON, errorAs[map[string]any], "fits"},
 		{providersJSON, errorAs[tagged], "fits"},
 		{`{"At": "2026-01-01T00:00:00Z"}`, errorAs[struct{ At time.Time }], "fits"},
-		{providersJSON, errorAs[embedding], "warning"},
+		{providersJSON, errorAs[Embedding], "warning"},
 		{`{"ChargeID": "ch_1", "amount": 1250}`, errorAs[chargeReceipt], "warning"},
 		{providersJSON, errorAs[chargeReceipt], "error"},
 		{providersJSON, errorAs[*chargeReceipt], "error"},
