@@ -49,10 +49,7 @@ func Run(t *testing.T, c Case) {
 	alone := run(t, c, oneWorker)
 	require.Equal(t, c.SetAside, alone.setAside, "the failures with one worker: %q", alone.errors)
 	require.NotEmpty(t, alone.lines, "the handler has no effect")
-	for _, m := range modes {
-		if c.InBatch != nil && m.batches() && m != oneBatch {
-			continue
-		}
+	for _, m := range modesOf(c) {
 		t.Run(m.name, func(t *testing.T) {
 			var permitted Difference
 			if c.InBatch != nil && m == oneBatch {
@@ -67,7 +64,7 @@ func Run(t *testing.T, c Case) {
 
 // RequireModes fails unless each mode gives c's handler the batches and the delayed retries that its name says.
 func RequireModes(t *testing.T, c Case) {
-	for _, m := range modes {
+	for _, m := range append(slices.Concat(modePairs...), oneBatch) {
 		got := run(t, c, m)
 		assert.Equal(t, m.batches(), got.largestBatch > 1, "%s: the largest batch has %d messages", m.name, got.largestBatch)
 		assert.Equal(t, m.source == delayedRetries, got.retried == payments, "%s: %d delayed retries", m.name, got.retried)

@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/webhook"
 )
@@ -41,18 +42,27 @@ var (
 	oneWorker = mode{"one worker", broker, 1, 1}
 	oneBatch  = mode{"batches", broker, 1, 100}
 
-	modes = []mode{
-		{"workers", broker, accounts, 1},
-		oneBatch,
-		{"workers with batches", broker, accounts, 100},
-		{"retries", delayedRetries, 1, 1},
-		{"retries in batches", delayedRetries, 1, 100},
-		{"commands", commands, 1, 1},
-		{"commands in batches", commands, 1, 100},
-		{"webhooks", webhooks, 1, 1},
-		{"webhooks in batches", webhooks, 1, 100},
+	// modePairs has each further way to run a handler, without and with batches.
+	modePairs = [][]mode{
+		{{"workers", broker, accounts, 1}, {"workers with batches", broker, accounts, 100}},
+		{{"retries", delayedRetries, 1, 1}, {"retries in batches", delayedRetries, 1, 100}},
+		{{"commands", commands, 1, 1}, {"commands in batches", commands, 1, 100}},
+		{{"webhooks", webhooks, 1, 1}, {"webhooks in batches", webhooks, 1, 100}},
 	}
 )
+
+// modesOf returns the modes to compare with oneWorker. Only make test-full runs both modes of a pair. Otherwise the
+// cases take turns.
+func modesOf(c Case) []mode {
+	chosen := []mode{oneBatch}
+	for i, pair := range modePairs {
+		if c.InBatch != nil {
+			pair = pair[:1]
+		}
+		chosen = append(chosen, testmain.Variants(len(c.Name)+i, pair)...)
+	}
+	return chosen
+}
 
 // backlog returns a source in which all payments are waiting, so that batches form at once.
 func (k sourceKind) backlog(t *testing.T, app *ackafter.App) consumer.Source {
