@@ -43,6 +43,12 @@ var lockCases = []handlerCase{
 		Tables:   feeFunction("check_violation"),
 		Handle:   callFeeFunction,
 	},
+	{Name: "a busy row in a DO block that catches any error", BusyFees: true, Handle: func(ctx context.Context, c call) error {
+		if err := c.ReachFees(ctx); err != nil {
+			return err
+		}
+		return c.Exec(ctx, `do $$ begin update accounts set balance = balance + 1 where id = 0; exception when others then null; end $$`)
+	}},
 	{Name: "a busy row with nowait", BusyFees: true, Handle: rejectOn(isLocked, inSavepoint(func(ctx context.Context, c call) error {
 		return c.Exec(ctx, `select from accounts where id = $1 for update nowait`, equivalence.FeeAccount)
 	}))},

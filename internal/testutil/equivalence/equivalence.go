@@ -67,7 +67,7 @@ func RequireModes(t *testing.T, c Case) {
 	for _, m := range append(slices.Concat(modePairs...), oneBatch) {
 		got := run(t, c, m)
 		assert.Equal(t, m.batches(), got.largestBatch > 1, "%s: the largest batch has %d messages", m.name, got.largestBatch)
-		assert.Equal(t, m.source == delayedRetries, got.retried == payments, "%s: %d delayed retries", m.name, got.retried)
+		assert.Equal(t, m.retries(), got.retried, "%s: delayed retries", m.name)
 	}
 }
 

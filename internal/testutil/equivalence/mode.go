@@ -28,12 +28,31 @@ type mode struct {
 
 func (m mode) batches() bool { return m.maxBatch > 1 }
 
+// retries returns how many payments are left to a delayed retry.
+func (m mode) retries() (n int) {
+	for _, message := range messages() {
+		if m.stores(paymentOf(message.Body)) {
+			n++
+		}
+	}
+	return n
+}
+
+// stores reports whether p is left to a delayed retry.
+func (m mode) stores(p Payment) bool {
+	if m.source == sharedRetries {
+		return p.Account != heldPayment.Account || p.Number >= heldPayment.Number
+	}
+	return m.source == delayedRetries
+}
+
 // sourceKind is the way by which the payments reach the handler.
 type sourceKind uint8
 
 const (
 	broker         sourceKind = iota
 	delayedRetries            // from a broker through failed_messages
+	sharedRetries             // the same, drained by two replicas; see replicas.go
 	commands
 	webhooks
 )
@@ -45,7 +64,7 @@ var (
 	// modePairs has each further way to run a handler, without and with batches.
 	modePairs = [][]mode{
 		{{"workers", broker, accounts, 1}, {"workers with batches", broker, accounts, 100}},
-		{{"retries", delayedRetries, 1, 1}, {"retries in batches", delayedRetries, 1, 100}},
+		{{"retries", delayedRetries, 1, 1}, {"retries on two replicas", sharedRetries, 1, 100}},
 		{{"commands", commands, 1, 1}, {"commands in batches", commands, 1, 100}},
 		{{"webhooks", webhooks, 1, 1}, {"webhooks in batches", webhooks, 1, 100}},
 	}

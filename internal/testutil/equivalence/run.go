@@ -41,6 +41,13 @@ const unsettledSQL = `select $1 - (select count(*) from %s.processed_messages) +
 	select distinct on (message_key) next_attempt_at, reason from %s.failed_messages order by message_key, sequence) head
 	where next_attempt_at is not null or reason = 'behind')`
 
+// leftToRetry is the error with which a mode stores a payment.
+const leftToRetry = "left to a delayed retry"
+
+// retryStoredSQL makes those payments due, the lower accounts first.
+const retryStoredSQL = `update %s.failed_messages set next_attempt_at = now() - interval '1 ms' * (9 - left(message_id, 1)::int)
+where strpos(error, '` + leftToRetry + `') > 0`
+
 // result is what a run leaves behind.
 type result struct {
 	lines            []string // sorted
@@ -55,7 +62,10 @@ type trial struct {
 	mode    mode
 	db      *pgtest.DB
 	outside Outside
-	storing atomic.Bool // the handler sets every message aside, so that it runs as a delayed retry
+	fees    feeHolder
+	storing atomic.Bool // the handler sets aside the messages that the mode leaves to a delayed retry
+	// beforeHandle, if set, runs at the start of each handler. It changes only while no app is running.
+	beforeHandle func(context.Context, Payment)
 
 	mu     sync.Mutex
 	result result
@@ -63,33 +73,36 @@ type trial struct {
 
 func run(t *testing.T, c Case, m mode) result {
 	tr := &trial{Case: c, mode: m, db: pgtest.New(t)}
+	tr.fees = feeHolder{t: t, db: tr.db}
 	app := tr.open(t)
 	defer app.Close()
 	_, err := app.Pool().Exec(t.Context(), tablesSQL+c.Tables)
 	require.NoError(t, err)
 	tr.outside.App = app
 	tr.outside.Channel = tr.db.Schema
-	tr.outside.releaseFees = tr.holdFees(t)
-	defer tr.outside.releaseFees()
+	tr.outside.releaseFees = tr.fees.release
+	tr.holdFees()
+	defer tr.fees.release()
 	collectNotifications := tr.listen(t)
-	tr.storing.Store(m.source == delayedRetries)
-	app.Consume(ackafter.Consumer{
-		Name:      "billing",
-		Source:    m.source.backlog(t, app),
-		Handler:   consumer.HandlerFunc[pgx.Tx](tr.handle),
-		Workers:   m.workers,
-		MaxBatch:  m.maxBatch,
-		Configure: tr.configure,
-	})
+	tr.storing.Store(m.retries() > 0)
+	tr.consume(app, m.source.backlog(t, app))
 
 	stop := start(t, app)
 	defer stop()
 	tr.awaitSettled(t)
-	if tr.storing.Swap(false) {
-		tr.db.MustExec(t, `update %s.failed_messages set next_attempt_at = now() where reason <> 'behind'`)
+	tr.storing.Store(false)
+	switch m.source {
+	case delayedRetries:
+		tr.db.MustExec(t, retryStoredSQL)
 		tr.awaitSettled(t)
+	case sharedRetries:
+		stop()
+		app = tr.open(t)
+		defer app.Close()
+		stop = tr.drainWithTwoReplicas(t, app)
+		defer stop()
 	}
-	tr.outside.releaseFees()
+	tr.fees.release()
 	lines := query(t, app.Pool(), resultSQL)
 	if c.Rows != "" {
 		lines = append(lines, query(t, app.Pool(), c.Rows)...)
@@ -120,6 +133,17 @@ func (tr *trial) open(t *testing.T) *ackafter.App {
 	return app
 }
 
+func (tr *trial) consume(app *ackafter.App, source consumer.Source) {
+	app.Consume(ackafter.Consumer{
+		Name:      "billing",
+		Source:    source,
+		Handler:   consumer.HandlerFunc[pgx.Tx](tr.handle),
+		Workers:   tr.mode.workers,
+		MaxBatch:  tr.mode.maxBatch,
+		Configure: tr.configure,
+	})
+}
+
 // configure shortens the delays. A message that fails gets two attempts at once, and one from failed_messages.
 func (tr *trial) configure(c *consumer.Config[pgx.Tx]) {
 	c.Attempts = 2
@@ -136,10 +160,14 @@ func (tr *trial) configure(c *consumer.Config[pgx.Tx]) {
 }
 
 func (tr *trial) handle(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
-	if tr.storing.Load() {
-		return consumer.Permanent(errors.New("left to a delayed retry"))
+	p := paymentOf(m.Body)
+	if tr.storing.Load() && tr.mode.stores(p) {
+		return consumer.Permanent(errors.New(leftToRetry))
 	}
-	return tr.Handle(ctx, Call{Payment: paymentOf(m.Body), Tx: tx, Message: m, Outside: &tr.outside})
+	if tr.beforeHandle != nil {
+		tr.beforeHandle(ctx, p)
+	}
+	return tr.Handle(ctx, Call{Payment: p, Tx: tx, Message: m, Outside: &tr.outside})
 }
 
 func (tr *trial) handleBatch(ctx context.Context, tx pgx.Tx, ms []*consumer.Message) error {
@@ -174,16 +202,11 @@ func (tr *trial) awaitSettled(t *testing.T) {
 	poll.Equal(t, "each payment is processed or set aside permanently", 0, func() int { return tr.db.Int(t, unsettledSQL, payments) })
 }
 
-// holdFees locks the row of FeeAccount if the case asks for that. release may be called repeatedly.
-func (tr *trial) holdFees(t *testing.T) (release func()) {
-	if !tr.BusyFees {
-		return func() {}
+// holdFees locks the row of FeeAccount if the case asks for that.
+func (tr *trial) holdFees() {
+	if tr.BusyFees {
+		tr.fees.hold()
 	}
-	tx, err := tr.db.Begin(t.Context())
-	require.NoError(t, err)
-	_, err = tx.Exec(t.Context(), tr.db.SQL(`select from %s.accounts where id = $1 for update`), FeeAccount)
-	require.NoError(t, err)
-	return sync.OnceFunc(func() { assert.NoError(t, tx.Rollback(t.Context())) })
 }
 
 // listen returns a function that records the notifications since this call, if the case asks for them.
