@@ -68,11 +68,19 @@ func newFixture(t *testing.T) *fixture {
 		}
 		return err == nil, err
 	}
+	var unportable logBuffer
+	cfg.BeforeClose = func(conn *pgx.Conn) {
+		ctx, cancel := context.WithTimeout(context.Background(), shortTimeout)
+		defer cancel()
+		statements, _ := pgtest.StatementsWithOwnTypes(ctx, conn) // a scenario may have broken the connection
+		_, _ = unportable.Write([]byte(strings.Join(statements, "\n")))
+	}
 	var err error
 	f.pool, err = pgxpool.NewWithConfig(context.Background(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		f.pool.Close()
+		assert.Empty(t, unportable.String(), pgtest.OwnTypesRemedy)
 		_, err := db.Exec(context.Background(), db.SQL("drop owned by %s cascade; drop role %s"))
 		assert.NoError(t, err)
 		if t.Failed() {
