@@ -73,7 +73,10 @@ func testProducerIDAfterChange(t *testing.T, changedID func(wire.Topic) []byte) 
 	require.NoError(t, err)
 	leader, err := other.Leader(t.Context(), topic.Name, 0, wire.Fresh)
 	require.NoError(t, err)
-	require.NoError(t, other.Produce(t.Context(), leader, topic.Name, 0, batch, time.Minute))
+	to := wire.TopicPartition{Topic: topic.Name}
+	results, err := other.Produce(t.Context(), leader, map[wire.TopicPartition][]byte{to: batch}, time.Minute)
+	require.NoError(t, err)
+	require.NoError(t, results[to])
 
 	switched.Store(true)
 	require.NoError(t, kafka.LoadMetadata(t.Context(), p, topic.Name))
