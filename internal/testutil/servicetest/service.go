@@ -91,6 +91,12 @@ func NewShard(t *testing.T) *Service {
 	return s
 }
 
+// NewEmpty returns a further database without any table, into which a service can be copied.
+func NewEmpty(t *testing.T) *Service {
+	t.Helper()
+	return connect(t, Schema)
+}
+
 // WithoutLibrary returns a service that has only its own tables and rows, and will keep the library's in schema.
 func WithoutLibrary(t *testing.T, schema string) *Service {
 	t.Helper()
@@ -99,16 +105,20 @@ func WithoutLibrary(t *testing.T, schema string) *Service {
 
 func newService(t *testing.T, schema string, tenants []string) *Service {
 	t.Helper()
-	s := &Service{URL: newDatabase(t), Schema: schema, t: t}
-	pool, err := pgxpool.New(t.Context(), s.URL)
-	require.NoError(t, err)
-	t.Cleanup(pool.Close)
-	s.Pool = pool
-
+	s := connect(t, schema)
 	s.runOwnMigration(createTables)
 	s.Exec(`insert into orders select unnest($1::text[]), 1001, 25`, tenants)
 	s.runOwnMigration(convertToCents)
 	return s
+}
+
+func connect(t *testing.T, schema string) *Service {
+	t.Helper()
+	address := newDatabase(t)
+	pool, err := pgxpool.New(t.Context(), address)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	return &Service{URL: address, Pool: pool, Schema: schema, t: t}
 }
 
 // newDatabase creates a role and a database that it owns, and returns their URL.
