@@ -11,7 +11,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
-// The limit is the formula of docs/kafka.md.
+// The limit is the formula in the comment of package kafka.
 func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 	const each, fetchBytes = 32, 1 << 20
 	partitions := testmain.Size(2, 32)

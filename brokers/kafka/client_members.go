@@ -49,7 +49,7 @@ type foreignMember wire.Member
 // err suggests no other group, because a new one would repeat or skip the topic's history.
 func (f *foreignMember) err(group string) error {
 	return outage(kafka.InconsistentGroupProtocol, "the group %q has a member of another client (%q at %s), which may bypass the inbox: "+
-		"stop it, or set Config.MixedGroup to share partitions with it during a migration", group, f.ClientID, f.Host)
+		"stop it, or set Config.MixedGroup to share partitions with it during a migration (see %s)", group, f.ClientID, f.Host, rollingGuide)
 }
 
 // findForeignMember returns one foreign member that may read one of Config.Topics, or nil if there

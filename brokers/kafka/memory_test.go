@@ -12,7 +12,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
-// The limit is the formula of docs/kafka.md. Without compression, the pause also outlasts the group's timeouts.
+// The limit is the formula in the package comment. Without compression, the pause also outlasts the group's timeouts.
 func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 	const fetchBytes = 2 << 20
 	each := testmain.Size(120, 24) // the handled messages of one response must exceed the limit
