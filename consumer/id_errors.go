@@ -13,8 +13,11 @@ import (
 // messageIDSetting names Config.MessageID for a reader who may know only ackafter.Config.
 const messageIDSetting = "consumer.Config.MessageID, in an app through Consumer.Configure"
 
+// keepIDs is the condition for a change of Config.MessageID. A copy of a message whose ID has changed takes effect again.
+const keepIDs = ", without changing other messages' IDs"
+
 // errEmptyID is the error for an ID that is the empty string.
-var errEmptyID = fmt.Errorf("%w: it is empty; let the producer set one, or choose another "+messageIDSetting, ErrNoID)
+var errEmptyID = fmt.Errorf("%w: it is empty; let the producer set one, or choose another "+messageIDSetting+keepIDs, ErrNoID)
 
 // missingHeadersError reports that a message has none of the headers that could hold its ID.
 type missingHeadersError struct{ names []string }
@@ -39,7 +42,7 @@ func (e *noIDError) Error() string {
 		}
 	}
 	if len(missing) > 0 {
-		causes = append(causes, "send the header "+listHeaders(missing, " or ")+", or set "+messageIDSetting)
+		causes = append(causes, "send the header "+listHeaders(missing, " or ")+", or set "+messageIDSetting+keepIDs)
 	}
 	if len(causes) == 0 {
 		return errEmptyID.Error()

@@ -121,7 +121,7 @@ func (w Writer) newChange(id string, notBefore *time.Time) (*outboxrow.Change, e
 func explainChange(err error) error {
 	switch pgerr.Code(err) {
 	case pgerr.UndefinedTable:
-		return fmt.Errorf("outbox: change a scheduled event: call migrations.Apply, or set Writer.Schema: %w", err)
+		return fmt.Errorf("outbox: change a scheduled event: set Writer.Schema if the service has another schema; otherwise call migrations.Apply: %w", err)
 	case pgerr.InsufficientPrivilege:
 		return fmt.Errorf("outbox: change a scheduled event: grant the role select, update, delete on outbox_scheduled: %w", err)
 	}
