@@ -22,7 +22,7 @@ var (
 	errNoColumn = pgerr.NewConfigError("a column is missing")
 )
 
-const migrateRemedy = "call migrations.Apply, or run `ackafter migrate`"
+const migrateRemedy = "call migrations.Apply, or run `ackafter migrate`, unless the service has another schema"
 
 // Grants maps the name of a table or sequence to the privileges needed on it, such as
 // "select, insert" or "select, update (state)". A privilege names at most one column.
