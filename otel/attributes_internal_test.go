@@ -5,9 +5,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/attribute"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/local"
 )
 
 func TestAttributesFollowTheMessagingConventions(t *testing.T) {
@@ -32,4 +35,25 @@ func TestAttributesFollowTheMessagingConventions(t *testing.T) {
 	require.Equal(t, []attribute.KeyValue{attribute.String("messaging.destination.name", "orders")}, sentTo("kafka", events[:1]))
 	require.Empty(t, sentTo("kafka", events))
 	require.Empty(t, sentTo("webhook", events[:1]))
+}
+
+func TestSpanIsNamedAfterWhatItsConsumerReads(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ system, destination, topic, position, want string }{
+		{"kafka", "", "orders", "orders/3@1842", "process orders"},
+		{"kafka", "all", "orders", "orders/3@1842", "process all"},
+		{"rabbitmq", "", "user.7", "queue billing #17", "process billing"},
+		{"rabbitmq", "", "user.7", "queue amq.gen-JzTY20BRgKO #17", "process"},
+		{"aws_sqs", "", "billing", "queue billing #a-b", "process billing"},
+		{"gcp_pubsub", "", "billing", "subscription billing #9", "process billing"},
+		{"nats", "", "user.7", "USERS~1700000000000000000@17", "process USERS"},
+		{"nats", "", "user.7", "", "process"},
+		{"webhook", "", "stripe", "webhook stripe #4", "process stripe"},
+		{"outbox", localDestination(local.New("timers", "ackafter.outbox/timers")), "user.7", "", "process timers"},
+		{"memory", "", "user.7", "memory/0@1", "process"},
+	} {
+		s := newSpans(Config{TracerProvider: sdktrace.NewTracerProvider()}, c.system, c.destination, nil)
+		_, span := s.start(t.Context(), &consumer.Message{Topic: c.topic, Position: c.position}, trace.SpanContext{}, nil)
+		require.Equal(t, c.want, span.(sdktrace.ReadOnlySpan).Name(), c.system)
+	}
 }
