@@ -1,9 +1,11 @@
 package otel_test
 
 import (
+	"net/http"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/attribute"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
@@ -40,4 +42,25 @@ insert into %s.processed_messages (subscriber_id, message_id) values ('jobs', 'i
 	require.Len(t, points, 1)
 	require.Contains(t, points[0].Attributes.ToSlice(), attribute.String("ackafter.job", "invoices"))
 	require.EqualValues(t, time.Date(2025, 1, 13, 6, 0, 0, 0, time.UTC).Unix(), points[0].Value)
+}
+
+func TestOutdatedHeartbeatIsNoProblemRightAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	db.MustExec(t, `insert into %s.workers (subscriber_id, id, kind, host, pid, version, state, seen_at, report)
+values ('billing', 'a', 'runner', '', 1, '', 'running', now() - interval '30 s', '{}')`)
+	watch := func() (scrape func() string) {
+		provider, metrics := newExporter(t)
+		must(otel.WatchStatus(provider, db.Pool, otel.TablesConfig{Schema: db.Schema, Interval: time.Nanosecond, Timeout: time.Minute}))
+		return func() string { return assert.HTTPBody(metrics.ServeHTTP, http.MethodGet, "/", nil) }
+	}
+	require.Contains(t, watch()(), "no_workers")
+
+	scrape := watch()
+	db.MustExec(t, "alter table %s.failed_messages rename to hidden")
+	require.Regexp(t, `ackafter_status_readable{.*} 0`, scrape())
+	db.MustExec(t, "alter table %s.hidden rename to failed_messages")
+	after := scrape()
+	require.Regexp(t, `ackafter_status_readable{.*} 1`, after)
+	require.NotContains(t, after, "no_workers")
 }

@@ -24,9 +24,17 @@ type TablesConfig struct {
 	Schema string
 	// Interval is how long query results are cached. Zero means one minute.
 	Interval time.Duration
-	// Timeout limits the queries, which block metric collection. Zero means 5 s.
+	// Timeout limits the queries, which block metric collection. Zero means 4 s. A collection can
+	// wait for both WatchTables and WatchStatus, so keep the sum of their timeouts below that of a scrape.
 	Timeout time.Duration
 }
+
+// The sum of the default timeouts is below Prometheus's default of 10 s. Otherwise a database that does not respond
+// would fail some scrapes, and each gap would restart the wait of the alert AckafterTablesUnreadable.
+const (
+	tablesTimeout = 4 * time.Second
+	statusTimeout = 5 * time.Second
+)
 
 // WatchTables reports the number of set-aside messages and the age of pending retries, events and
 // webhooks, for all subscribers of the schema, until the registration is unregistered. A nil provider
@@ -36,7 +44,7 @@ type TablesConfig struct {
 // failed_messages; other tables are skipped if they are missing or unreadable. If a query fails,
 // ackafter.tables.readable is 0 and the error goes to OpenTelemetry's error handler.
 func WatchTables(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesConfig) (metric.Registration, error) {
-	w, err := newWatcher(provider, pool, cfg, time.Minute)
+	w, err := newWatcher(provider, pool, cfg, TablesConfig{Interval: time.Minute, Timeout: tablesTimeout})
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +68,7 @@ type watcher struct {
 	readAt  time.Time
 }
 
-func newWatcher(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesConfig, defaultInterval time.Duration) (*watcher, error) {
+func newWatcher(provider metric.MeterProvider, pool *pgxpool.Pool, cfg, defaults TablesConfig) (*watcher, error) {
 	if pool == nil {
 		return nil, errors.New("otel: the pool is nil")
 	}
@@ -68,8 +76,8 @@ func newWatcher(provider metric.MeterProvider, pool *pgxpool.Pool, cfg TablesCon
 		return nil, errors.New("otel.TablesConfig: Interval and Timeout must not be negative")
 	}
 	cfg.Schema = cmp.Or(cfg.Schema, migrations.DefaultSchema)
-	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
-	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
+	cfg.Interval = cmp.Or(cfg.Interval, defaults.Interval)
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaults.Timeout)
 	return &watcher{cfg: cfg, meter: meter(provider)}, nil
 }
 
