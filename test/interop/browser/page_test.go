@@ -31,9 +31,11 @@ func TestInChromium(t *testing.T) {
 	t.Run("periodic jobs have compact rows", func(t *testing.T) { jobsTable(t, newTab(t, page)) })
 	t.Run("a failed message's key leads to its timer", func(t *testing.T) { cancelTimer(t, newTab(t, page), "desktop") })
 	t.Run("a copied error is found and retried by keyboard", func(t *testing.T) { retryByKeyboard(t, newTab(t, page), "desktop") })
+	t.Run("long values leave room for the error", func(t *testing.T) { longValues(t, newTab(t, page), "desktop", 160) })
 	page.MustSetViewport(390, 800, 1, false)
 	t.Run("the same works in a narrow window", func(t *testing.T) { retryByKeyboard(t, newTab(t, page), "phone") })
 	t.Run("a timer is canceled on a phone", func(t *testing.T) { cancelTimer(t, newTab(t, page), "phone") })
+	t.Run("long values fit a phone", func(t *testing.T) { longValues(t, newTab(t, page), "phone", 340) })
 	t.Run("markup stays text, and fits a phone", func(t *testing.T) { markup(t, newTab(t, page)) })
 }
 
