@@ -145,14 +145,14 @@ func (c *customer) audit() {
 	c.stripe.locked(func() {
 		for _, s := range c.account.sessions {
 			if s.intent == "succeeded" {
-				collected = append(collected, fmt.Sprint(s.id, " ", s.cents))
+				collected = append(collected, fmt.Sprint(s.id, " pi_", s.id, " ", s.cents))
 				c.expect(s.cents == c.cents, "the customer has paid %d for a price of %d", s.cents, c.cents)
 				c.expect(!c.canceled, "the customer has paid for a canceled order")
 			}
 		}
 	})
 	c.expect(len(collected) <= 1, "the customer has paid %d times", len(collected))
-	booked := c.texts(`select session || ' ' || cents from payments where order_id = $1`, c.order)
+	booked := c.texts(`select concat_ws(' ', session, intent, cents) from payments where order_id = $1`, c.order)
 	c.expect(slices.Equal(booked, collected), "Stripe has collected %v, and the shop has booked %v", collected, booked)
 	shipments := c.texts(`select order_id from shipments where order_id = $1`, c.order)
 	c.expect(len(shipments) == len(collected), "the order has %d shipments for %d payments", len(shipments), len(collected))

@@ -9,10 +9,11 @@ import (
 
 // A session is a Checkout Session: a page at Stripe, and the payment that the customer makes there.
 type session struct {
-	id    string
-	state sessionState
-	page  string // the page's URL, while the session is payable
-	cents int64
+	id     string
+	state  sessionState
+	page   string // the page's URL, while the session is payable
+	cents  int64
+	intent string // the ID of its PaymentIntent, once the customer has tried to pay
 }
 
 // sessionState says whether a session has taken money, or still can. A session starts as payable, may then be
@@ -61,7 +62,11 @@ func stateOfPayment(intent *stripe.PaymentIntent) sessionState {
 }
 
 func sessionOf(cs *stripe.CheckoutSession) session {
-	return session{id: cs.ID, state: stateOf(cs), page: cs.URL, cents: cs.AmountTotal}
+	s := session{id: cs.ID, state: stateOf(cs), page: cs.URL, cents: cs.AmountTotal}
+	if cs.PaymentIntent != nil {
+		s.intent = cs.PaymentIntent.ID
+	}
+	return s
 }
 
 // createSession returns a new, payable session for the order's price.
