@@ -45,6 +45,7 @@ func TestMain(m *testing.M) {
 		fmt.Println("the checkout has stopped:", serveUntilTheTestEnds(url))
 		os.Exit(1)
 	}
+	serverURL = pgtest.URL
 	os.Exit(m.Run())
 }
 

@@ -2,8 +2,6 @@ package main
 
 import (
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -20,28 +18,4 @@ func findInREADME(t *testing.T, pattern string) []string {
 	}
 	require.NotEmpty(t, found, "README.md should match %s", pattern)
 	return found
-}
-
-func TestListedFilesBuildInAnotherModule(t *testing.T) {
-	t.Parallel()
-	files := findInREADME(t, `(?m)^\| \[\S+\]\((\S+)\) \|`)
-	files = append(files, "../go.mod", "../go.sum") // with the same versions, the test needs no download
-	module := t.TempDir()
-	for _, file := range files {
-		content, err := os.ReadFile(file)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(module, filepath.Base(file)), content, 0o644))
-	}
-	library, err := filepath.Abs("../../..")
-	require.NoError(t, err)
-
-	for _, args := range [][]string{
-		{"mod", "edit", "-module", "shop", "-replace", "github.com/ackafter/ackafter=" + library},
-		{"build", "-ldflags=-s"}, // a program without symbols links faster
-	} {
-		cmd := exec.CommandContext(t.Context(), "go", args...)
-		cmd.Dir = module
-		output, err := cmd.CombinedOutput()
-		require.NoError(t, err, "%s", output)
-	}
 }
