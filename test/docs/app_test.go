@@ -3,6 +3,7 @@ package docs
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"os"
 	"regexp"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest"
@@ -39,11 +41,15 @@ func blocksOf(t *testing.T, path, heading, language string) (blocks []string) {
 
 const tables = `create table accounts (id text primary key, balance bigint not null); insert into accounts values ('a', 0)`
 
-// register stands for the function with which a program's main registers its consumers.
-func register(app *ackafter.App, payments consumer.Source) {
+// register stands for the function with which a program's main registers its consumers and publishers.
+func register(app *ackafter.App, payments consumer.Source, publisher brokers.Publisher) {
+	app.Publish(publisher)
 	app.Consume(ackafter.Consumer{Name: "billing", Source: payments, Handler: consumer.JSON(
 		func(ctx context.Context, tx pgx.Tx, p struct{ Cents int }) error {
-			return inbox.ExecOne(ctx, tx, `update accounts set balance = balance + $1`, p.Cents)
+			if err := inbox.ExecOne(ctx, tx, `update accounts set balance = balance + $1`, p.Cents); err != nil {
+				return err
+			}
+			return outbox.Write(ctx, tx, outbox.Event{Topic: "receipts", Body: fmt.Appendf(nil, `{"cents": %d}`, p.Cents)})
 		})})
 }
 
@@ -59,21 +65,32 @@ func wholeApp(t *testing.T) {
 	_, err = app.Pool().Exec(t.Context(), tables) // creates your own tables
 	require.NoError(t, err)
 
-	payments := memory.New()
-	register(app, payments) // as in your main function, but with this source
+	payments, events, received := memory.New(), memory.New(), make(chan string, 100)
+	register(app, payments, memory.NewPublisher(events)) // as in your main function, but with this source and publisher
+	app.Consume(ackafter.Consumer{Name: "test", Source: events, Handler: consumer.HandlerFunc[pgx.Tx](
+		func(_ context.Context, _ pgx.Tx, m *consumer.Message) error {
+			received <- m.Topic + " " + string(m.Body)
+			return nil
+		})})
 	var running sync.WaitGroup
 	running.Go(func() { assert.NoError(t, app.Run(t.Context())) })
 	t.Cleanup(running.Wait)
 
 	payments.Publish(&consumer.Message{ID: "p1", Key: []byte("a"), Time: time.Now(), Body: []byte(`{"account": "a", "cents": 10}`)})
 	consumertest.Inbox{DB: app.Pool(), Schema: schema, Subscriber: "billing"}.RequireProcessed(t, "p1")
+	select {
+	case event := <-received:
+		require.Equal(t, `receipts {"cents": 10}`, event)
+	case <-time.After(30 * time.Second):
+		t.Fatal("the app has published no event")
+	}
 }
 
 func TestWholeAppAsInTheManual(t *testing.T) {
 	t.Setenv("DATABASE_URL", pgtest.URL(t))
 	block := blocksOf(t, "docs/testing.md", "Testing a whole app", "go")[0]
 	require.Contains(t, strings.ReplaceAll(page(t, "test/docs/app_test.go"), "\t", ""), strings.ReplaceAll(block, "\t", ""))
-	require.LessOrEqual(t, strings.Count(block, "\n"), 20)
+	require.LessOrEqual(t, strings.Count(block, "\n"), 30)
 	wholeApp(t)
 }
 
