@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 const pgBouncerStartLimit = time.Minute
@@ -66,6 +67,32 @@ func (b *PgBouncer) start(ctx context.Context) (err error) {
 
 // URL returns the address of the database through PgBouncer.
 func (b *PgBouncer) URL() string { return b.instance.url }
+
+// Console runs a command, such as PAUSE, on PgBouncer's console. That needs the setting admin_users.
+func (b *PgBouncer) Console(ctx context.Context, command string) error {
+	config, err := pgconn.ParseConfig(b.URL())
+	if err != nil {
+		return err
+	}
+	config.Database = "pgbouncer"
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if err != nil {
+		return fmt.Errorf("connect to PgBouncer's console: %w", err)
+	}
+	return errors.Join(conn.Exec(ctx, command).Close(), conn.Close(ctx))
+}
+
+// Redirect makes the server at databaseURL the target of new server connections.
+func (b *PgBouncer) Redirect(ctx context.Context, databaseURL string) (err error) {
+	b.target, err = pgx.ParseConfig(databaseURL)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(b.instance.data, "pgbouncer.ini"), []byte(b.configuration()), 0o600); err != nil {
+		return fmt.Errorf("configure PgBouncer: %w", err)
+	}
+	return b.Console(ctx, "RELOAD")
+}
 
 // Close stops PgBouncer and deletes its files. Its log remains in dir.
 func (b *PgBouncer) Close() error { return b.instance.close(context.Background()) }
