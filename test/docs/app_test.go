@@ -100,7 +100,7 @@ func TestRemovingTheLibrary(t *testing.T) {
 	own.MustExec(t, "create table %s.ledger (id text)")
 	schema := own.Schema + "_library"
 	t.Cleanup(func() { own.MustExec(t, "drop schema if exists "+schema+" cascade") })
-	scripts := blocksOf(t, "docs/existing-service.md", "Removing the library", "sql")
+	scripts := blocksOf(t, "docs/recipes.md", "Removing the library", "sql")
 	require.Len(t, scripts, 2)
 	rename := strings.NewReplacer("ackafter", schema, "your_processed_ids", own.Schema+".your_processed_ids")
 	unfinished := func() (n int) {

@@ -38,10 +38,15 @@ func TestTheGuideShowsCodeThatRuns(t *testing.T) {
 // inGuide returns the first group of a pattern's first match in the guide.
 func inGuide(t *testing.T, pattern string) string {
 	t.Helper()
-	guide, err := os.ReadFile("../../../docs/migrations.md")
+	return inPage(t, "migrations.md", pattern)
+}
+
+func inPage(t *testing.T, name, pattern string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../../docs/" + name)
 	require.NoError(t, err)
-	match := regexp.MustCompile(pattern).FindSubmatch(guide)
-	require.NotNil(t, match, "the guide does not have %s", pattern)
+	match := regexp.MustCompile(pattern).FindSubmatch(page)
+	require.NotNil(t, match, "%s does not have %s", name, pattern)
 	return string(match[1])
 }
 

@@ -150,7 +150,7 @@ func TestDocsShowTheTestedCode(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile("process_test.go")
 	require.NoError(t, err)
-	page, err := os.ReadFile("../../../docs/existing-service.md")
+	page, err := os.ReadFile("../../../docs/recipes.md")
 	require.NoError(t, err)
 	_, section, _ := strings.Cut(string(page), "## Running beside other servers")
 	section, _, _ = strings.Cut(section, "\n## ")

@@ -103,7 +103,7 @@ func TestEachMessageThatCommitsHasOneJob(t *testing.T) {
 func TestDocsShowTheTestedCode(t *testing.T) {
 	t.Parallel()
 	source, sourceErr := os.ReadFile("river_test.go")
-	page, pageErr := os.ReadFile("../../../docs/existing-service.md")
+	page, pageErr := os.ReadFile("../../../docs/recipes.md")
 	require.NoError(t, errors.Join(sourceErr, pageErr))
 	_, section, _ := strings.Cut(string(page), "## River beside the app")
 	section, _, _ = strings.Cut(section, "\n## ")
