@@ -1,3 +1,5 @@
+//go:build citus
+
 // Package citus tests the library on a Citus cluster with at least two data nodes. Run it with
 // `make test-citus`.
 //

@@ -1,3 +1,5 @@
+//go:build recovery
+
 // Package recovery tests that a worker catches up after a fault while messages keep arriving.
 //
 // Worker processes consume from real brokers, and reach PostgreSQL through a proxy that adds latency
