@@ -21,6 +21,9 @@ type goBenchmark struct {
 	name string
 }
 
+// delayContest is the contest whose rates are the inverse of a delay in seconds.
+const delayContest = "outbox-delay"
+
 // partContests returns the contests of make bench-parts, in the order in which they run.
 func partContests() []contest {
 	return []contest{
@@ -36,6 +39,16 @@ func partContests() []contest {
 			name: "outbox-dispatch", brokers: []string{"kafka"},
 			benchmark:   goBenchmark{"forwarding", "BenchmarkCompareDispatch"},
 			comparisons: []comparison{{"dispatcher", "hand-dispatcher", 0}, {"dispatcher", "watermill-forwarder", 0}},
+		},
+		{
+			name: "outbox-distant", brokers: []string{"kafka"},
+			benchmark:   goBenchmark{"forwarding", "BenchmarkCompareDistant"},
+			comparisons: []comparison{{"dispatcher-2ms", "franz-loop-2ms", 0}, {"dispatcher-20ms", "franz-loop-20ms", 0}},
+		},
+		{
+			name: delayContest, brokers: []string{"kafka"},
+			benchmark:   goBenchmark{"forwarding", "BenchmarkCompareDelay"},
+			comparisons: []comparison{{"dispatcher-steady", "franz-loop-steady", 0}},
 		},
 		{
 			name: "keys", brokers: []string{noBroker},

@@ -108,6 +108,9 @@ func (c caseResult) walPerDay() string { return fmt.Sprintf("%.0f GB", messagesP
 
 func (c caseResult) delay() string { return fmt.Sprintf("%.1f ms", c.DelayMillis) }
 
+// inverseRate formats the result of a case of delayContest.
+func (c caseResult) inverseRate() string { return fmt.Sprintf("%.0f ms", 1000/c.PerSecond.Value) }
+
 func roughly(value float64) string {
 	unit := 1
 	for value >= float64(1000*unit) {

@@ -64,6 +64,9 @@ func renderContest(c contest, heats results) string {
 func renderParts(heats results) string {
 	var t table
 	for _, r := range heats {
+		if r.Contest == delayContest {
+			continue // the block "publishing" has its delays
+		}
 		for _, q := range r.Ratios {
 			name, baseline, _ := strings.Cut(q.Name, " / ")
 			t.set(q.Name, "Ratio", q.Ratio.String())

@@ -19,7 +19,7 @@ const (
 
 // BenchmarkCompareDispatch publishes a backlog from PostgreSQL to Kafka.
 func BenchmarkCompareDispatch(b *testing.B) {
-	s := newFixture(b)
+	s := newFixture(b, 4)
 	s.prepare(backlog)
 	turns.Compare(b, rounds,
 		turns.Contender{Name: "hand-dispatcher", Turn: s.byHand},

@@ -1,4 +1,4 @@
-// Package latency makes a local PostgreSQL server respond like a distant one.
+// Package latency makes a local server respond like a distant one.
 package latency
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Add returns a dial function whose round trips take d longer. It relies on pgx, which writes once per round trip.
+// Add returns a dial function whose round trips take d longer. The client must write once per round trip, as pgx does.
 // TLS divides a large write, and each part is then delayed.
 func Add(dial pgconn.DialFunc, d time.Duration) pgconn.DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
