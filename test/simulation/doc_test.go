@@ -11,5 +11,5 @@
 //
 // TestScorecard measures whole incidents instead of single rules, and compares the figures with
 // testdata/scorecard.txt. TestPublishingScorecard does that for an app's dispatcher and publisher, with
-// testdata/publishing.txt. docs/scorecard.md lists their commands.
+// testdata/publishing.txt. README.md lists their commands.
 package simulation
