@@ -36,6 +36,38 @@ func TestTakeLeavesRowsThatCannotRunNow(t *testing.T) {
 	}
 }
 
+// The statistics of a new subscriber suggest that it has no records, so the planner sees no harm in reading all of them.
+func TestRenewalReadsOnlyTheRecordsOfItsBatch(t *testing.T) {
+	t.Parallel()
+	db := pgtest.New(t)
+	in, err := NewWithConfig(db.Pool, Config{Schema: db.Schema})
+	require.NoError(t, err)
+	db.MustExec(t, `alter table %s.processed_messages set (autovacuum_enabled = off);
+	insert into %s.processed_messages (subscriber_id, message_id) select 'earlier', generate_series(1, 5000);
+	analyze %s.processed_messages;
+	insert into %s.processed_messages select 's', generate_series(1, 5000), '2020-01-01';
+	insert into %s.failed_messages
+		(subscriber_id, message_id, reason, error, attempts, next_attempt_at, message_type, topic, header_keys, header_values, position)
+		select 's', generate_series(1, 2), 'failed', '', 1, now(), '', '', '{}', '{}', ''`)
+
+	tx, err := db.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { _ = tx.Rollback(t.Context()) }()
+	indexEntries := func() (n int) {
+		require.NoError(t, tx.QueryRow(t.Context(), `select sum(pg_stat_get_xact_tuples_returned(indexrelid))::int from pg_index
+			where indrelid = $1::text::regclass`, db.Table("processed_messages")).Scan(&n))
+		return n
+	}
+	before := indexEntries()
+	_, err = tx.Exec(t.Context(), useIndexesSQL)
+	require.NoError(t, err)
+	_, err = tx.Exec(t.Context(), in.sql.takeAndRenew, "s", []string{"1", "2"}, "1 hour")
+	require.NoError(t, err)
+	require.Less(t, indexEntries()-before, 20)
+	require.NoError(t, tx.Commit(t.Context()))
+	require.Equal(t, 2, db.Int(t, `select count(*) from %s.processed_messages where subscriber_id = 's' and processed_at > '2021-01-01'`))
+}
+
 // The first rows of two partitions have the same ctid.
 func TestDeleteByAddressSparesOtherChildTables(t *testing.T) {
 	t.Parallel()
