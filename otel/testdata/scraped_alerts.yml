@@ -58,3 +58,29 @@ tests:
       - {series: *rejected, values: *hourly}
     promql_expr_test:
       - {eval_time: 7h, expr: *ever}
+
+  - name: a scanner sends a burst of unsigned requests to a quiet source
+    interval: INTERVAL
+    input_series:
+      - {series: *accepted, values: 8x<7h>}
+      - {series: *rejected, values: 1x<5h30m> 9x<1m> 20x<2h>}
+    promql_expr_test:
+      - {eval_time: 7h, expr: *ever}
+
+  - name: a process with the right secret accepts two webhooks at 7h, and is replaced
+    interval: INTERVAL
+    input_series:
+      - {series: *accepted, values: _x<7h> 2x<10m> stale}
+      - {series: *rejected, values: *hourly}
+    promql_expr_test:
+      - {eval_time: 6h, expr: *firing, exp_samples: *webhooks}
+      - {eval_time: 7h5m, expr: *firing}
+      - {eval_time: 7h40m, expr: *firing}
+
+  - name: a scrape has failed five hours before a source's alert
+    interval: INTERVAL
+    input_series:
+      - {series: *accepted, values: 8x<1h> stale 8x<6h>}
+      - {series: *rejected, values: *hourly}
+    promql_expr_test:
+      - {eval_time: 6h5m, expr: *firing, exp_samples: *webhooks}
