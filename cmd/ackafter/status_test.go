@@ -179,6 +179,19 @@ func TestEveryToolDoubtsThePauseOfAnUnreadTopic(t *testing.T) {
 	}
 }
 
+func TestPauseOfATopicSucceedsWhileTheOutboxIsLocked(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	sample := heartbeat.Sample{State: "running", Streams: []string{"orders/0"}, StreamCount: 1}
+	s.addWorker("a", "1 hour", heartbeat.Report{Sample: sample, Obeys: []string{"orders"}})
+	tx, err := s.Pool.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tx.Rollback(t.Context())) }()
+	_, err = tx.Exec(t.Context(), "lock table "+s.Schema+".outbox")
+	require.NoError(t, err)
+
+	s.run(exitOK, "pause", "billing", "--reason", "why", "--topic", "orders")
+}
+
 // request sends a request to the web UI.
 func (s *shell) request(method, path, form string) *httptest.ResponseRecorder {
 	s.t.Helper()
