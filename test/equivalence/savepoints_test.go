@@ -43,7 +43,7 @@ var lockCases = []handlerCase{
 		Tables:   feeFunction("check_violation"),
 		Handle:   callFeeFunction,
 	},
-	{Name: "a busy row in a DO block that catches any error", BusyFees: true, Handle: func(ctx context.Context, c call) error {
+	{Name: "a busy row in a DO block that catches all errors", BusyFees: true, Handle: func(ctx context.Context, c call) error {
 		if err := c.ReachFees(ctx); err != nil {
 			return err
 		}

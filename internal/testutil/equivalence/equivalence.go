@@ -58,6 +58,9 @@ func Run(t *testing.T, c Case) {
 			got := run(t, c, m)
 			assert.Equal(t, permitted.Lacks, without(alone.lines, got.lines), "lines that only one worker has. %s", permitted.Reason)
 			assert.Equal(t, permitted.Adds, without(got.lines, alone.lines), "lines that one worker lacks. %s %q", permitted.Reason, got.errors)
+			if m.source == sharedRetries && !slices.Contains(c.SetAside, lonePayment.ID()) {
+				assert.Equal(t, alone.loneFailures(), got.loneFailures(), "the failed attempts of the message that is left of a batch")
+			}
 		})
 	}
 }

@@ -2,6 +2,7 @@ package equivalence
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,15 @@ var (
 	heldPayment = Payment{Account: 1, Number: 3}
 	lonePayment = Payment{Account: 1, Number: 4}
 )
+
+// loneFailures returns how many attempts of lonePayment have counted as failures. A payment whose retries are used up
+// would be set aside by the first of them.
+func (r result) loneFailures() int {
+	if len(r.loneAttempts) == 0 {
+		return 0
+	}
+	return slices.Max(r.loneAttempts) - slices.Min(r.loneAttempts)
+}
 
 // othersUnsettledSQL is unsettledSQL for the keys other than that of heldPayment.
 const othersUnsettledSQL = `select count(*) from (

@@ -53,7 +53,8 @@ type result struct {
 	lines            []string // sorted
 	setAside, errors []string // the IDs and the errors in failed_messages
 	largestBatch     int
-	retried          int // messages that took effect in a delayed retry
+	retried          int   // messages that took effect in a delayed retry
+	loneAttempts     []int // Message.Attempt in each call of the case's handler for lonePayment
 }
 
 // trial is one run of a case in one mode.
@@ -163,6 +164,11 @@ func (tr *trial) handle(ctx context.Context, tx pgx.Tx, m *consumer.Message) err
 	p := paymentOf(m.Body)
 	if tr.storing.Load() && tr.mode.stores(p) {
 		return consumer.Permanent(errors.New(leftToRetry))
+	}
+	if p == lonePayment {
+		tr.mu.Lock()
+		tr.result.loneAttempts = append(tr.result.loneAttempts, m.Attempt)
+		tr.mu.Unlock()
 	}
 	if tr.beforeHandle != nil {
 		tr.beforeHandle(ctx, p)
