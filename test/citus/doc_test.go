@@ -1,5 +1,3 @@
-//go:build citus
-
 // Package citus tests the library on a Citus cluster with at least two data nodes. Run it with
 // `make test-citus`.
 //

@@ -2,139 +2,121 @@ package soak
 
 import (
 	"encoding/json"
-	"fmt"
-	"maps"
-	"math"
+	"encoding/xml"
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/drill"
 )
 
-// Report is the result of a soak test.
-type Report struct {
-	Faults   []string       `json:"faults"`  // failed checks; empty on success
-	Seconds  float64        `json:"seconds"` // under load
-	Lanes    []BrokerResult `json:"brokers"`
-	Cuts     int            `json:"cuts"` // times that connections were cut
-	Restarts []Restart      `json:"restarts"`
+func TestFaults(t *testing.T) {
+	t.Parallel()
+	flat := Trend{First: 30, Last: 31}
+	for name, test := range map[string]struct {
+		lane BrokerResult
+		want string
+	}{
+		"clean":                {BrokerResult{Memory: flat, Goroutines: flat}, ""},
+		"lost":                 {BrokerResult{Report: drill.Report{Findings: drill.Findings{Lost: 1}}}, "lost=1"},
+		"doubled":              {BrokerResult{Report: drill.Report{Findings: drill.Findings{Doubled: 2}}}, "doubled=2"},
+		"not balanced":         {BrokerResult{Report: drill.Report{Findings: drill.Findings{Problems: []string{"account 3"}}}}, "account 3"},
+		"memory is not freed":  {BrokerResult{Memory: Trend{First: 30, Last: 60}}, "memory of a worker grows, from 30 MiB to 60"},
+		"goroutines are stuck": {BrokerResult{Goroutines: Trend{First: 30, Last: 60}}, "goroutines of a worker grow, from 30 to 60"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := &Report{Seconds: 600, Lanes: []BrokerResult{test.lane}}
+			r.evaluate()
+			if test.want == "" {
+				require.Empty(t, r.Faults)
+				require.Contains(t, r.String(), "no faults")
+				return
+			}
+			require.Len(t, r.Faults, 1)
+			require.Contains(t, r.String(), "FAULTS: ")
+			require.Contains(t, r.String(), test.want)
+		})
+	}
 }
 
-// BrokerResult is the part of a report about one broker.
-type BrokerResult struct {
-	Broker string `json:"broker"`
-	drill.Report
-	Kills      int   `json:"kills"`      // of workers
-	KillsHeld  int   `json:"kills_held"` // of these: between commit and acknowledgement
-	Retried    int   `json:"retried"`    // orders whose first attempt had failed
-	SetAside   int   `json:"set_aside"`  // of these: orders that had been in failed_messages
-	Memory     Trend `json:"memory_mib"` // of the worker that was never killed
-	Goroutines Trend `json:"goroutines"` // likewise
-
-	curves curves
+// A leak is detected even if the worker is mostly disconnected. A single peak is not a leak.
+func TestTrend(t *testing.T) {
+	t.Parallel()
+	var flat, leak []point
+	for second := range 600 {
+		at, value := float64(second), 10.0
+		if second%5 == 0 {
+			value = 30
+		}
+		flat = append(flat, point{at, value})
+		leak = append(leak, point{at, value + at/10})
+	}
+	flat[580].value = 90
+	require.False(t, trendOf(flat, 600).grows())
+	require.True(t, trendOf(leak, 600).grows())
 }
 
-// Restart is a server's downtime, in seconds since the load began.
-type Restart struct {
-	Server string  `json:"server"`
-	How    string  `json:"how"`
-	From   float64 `json:"from"`
-	To     float64 `json:"to"` // when it responded again
+// A worker that spends less time disconnected at the end than at the start has no leak.
+func TestTrendIgnoresTheTimeWithoutPartitions(t *testing.T) {
+	t.Parallel()
+	var points []point
+	for second := range 600 {
+		disconnected := 6 // seconds of each ten
+		if second >= 300 {
+			disconnected = 4
+		}
+		goroutines := 38.0
+		if second%10 < disconnected {
+			goroutines = 24
+		}
+		points = append(points, point{float64(second), goroutines})
+	}
+	require.Equal(t, Trend{First: 38, Last: 38}, trendOf(points, 600))
 }
 
-// Trend compares the 90th percentiles at the start and the end of the load. The maximum would count a
-// brief peak. The median would depend on chance, because a worker is disconnected for about half of
-// the time, and then has a third fewer goroutines.
-type Trend struct {
-	First float64 `json:"first"`
-	Last  float64 `json:"last"`
-}
+func TestReportIsWritten(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := &Report{
+		Seconds: 60, Cuts: 3, Restarts: []Restart{{Server: "kafka", How: "killed", From: 10, To: 20}},
+		Lanes: []BrokerResult{{Broker: "kafka", Kills: 2, curves: curves{effects: []point{{1, 5}, {2, 7}}, kills: []float64{30}}}},
+	}
+	require.NoError(t, r.write(dir))
 
-// point is a value at a time, in seconds since the load began.
-type point struct{ at, value float64 }
+	text, err := os.ReadFile(filepath.Join(dir, "summary.txt"))
+	require.NoError(t, err)
+	require.Contains(t, string(text), "2 workers killed")
+	require.Contains(t, string(text), "1 restarts: kafka killed 1\n")
 
-// trendOf skips the first tenth of the load as warm-up. It compares the following fifth with the last
-// fifth and the time after the load.
-func trendOf(points []point, seconds float64) Trend {
-	percentile90 := func(from, to float64) float64 {
-		values := []float64{0}
-		for _, p := range points {
-			if p.at >= from && p.at <= to {
-				values = append(values, p.value)
+	data, err := os.ReadFile(filepath.Join(dir, "summary.json"))
+	require.NoError(t, err)
+	var back Report
+	require.NoError(t, json.Unmarshal(data, &back))
+	require.Equal(t, r.Restarts, back.Restarts)
+
+	chart, err := os.Open(filepath.Join(dir, "soak.svg"))
+	require.NoError(t, err)
+	defer chart.Close()
+	var lines []string
+	for elements := xml.NewDecoder(chart); ; {
+		token, err := elements.Token()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		require.NoError(t, err)
+		if e, ok := token.(xml.StartElement); ok && e.Name.Local == "polyline" {
+			for _, a := range e.Attr {
+				if a.Name.Local == "points" {
+					lines = append(lines, strings.TrimSpace(a.Value))
+				}
 			}
 		}
-		slices.Sort(values)
-		return values[len(values)*9/10]
 	}
-	return Trend{First: percentile90(0.1*seconds, 0.3*seconds), Last: percentile90(0.8*seconds, math.Inf(1))}
-}
-
-// grows reports whether the increase exceeds normal variation.
-func (t Trend) grows() bool { return t.Last > 1.25*t.First+5 }
-
-// warm is the warm-up time of a worker's memory. Shorter loads cannot show a leak.
-const warm = 100 // seconds
-
-// evaluate fills in r.Faults.
-func (r *Report) evaluate() {
-	all := []string{}
-	for _, l := range r.Lanes {
-		if !l.Clean() {
-			all = append(all, fmt.Sprintf("%s: lost=%d doubled=%d (%s) and %d problems in the books (%s)", l.Broker,
-				l.Lost, l.Doubled, strings.Join(l.Wrong, " "), len(l.Problems), strings.Join(l.Problems[:min(len(l.Problems), 2)], "; ")))
-		}
-		if r.Seconds < warm {
-			continue
-		}
-		if l.Memory.grows() {
-			all = append(all, fmt.Sprintf("%s: the memory of a worker grows, from %.0f MiB to %.0f", l.Broker, l.Memory.First, l.Memory.Last))
-		}
-		if l.Goroutines.grows() {
-			all = append(all, fmt.Sprintf("%s: the goroutines of a worker grow, from %.0f to %.0f", l.Broker, l.Goroutines.First, l.Goroutines.Last))
-		}
-	}
-	r.Faults = all
-}
-
-// String returns a short summary.
-func (r *Report) String() string {
-	var b strings.Builder
-	for _, l := range r.Lanes {
-		fmt.Fprintf(&b, "%s: %v\n", l.Broker, l.Report)
-		fmt.Fprintf(&b, "  %d workers killed, %d of them between commit and acknowledgement; %d orders retried, %d of them set aside\n",
-			l.Kills, l.KillsHeld, l.Retried, l.SetAside)
-		fmt.Fprintf(&b, "  the worker that lived: %.0f MiB at first, %.0f at last; goroutines %.0f, %.0f\n",
-			l.Memory.First, l.Memory.Last, l.Goroutines.First, l.Goroutines.Last)
-	}
-	ways := map[string]int{}
-	for _, m := range r.Restarts {
-		ways[m.Server+" "+m.How]++
-	}
-	fmt.Fprintf(&b, "%.0f s under load, %d times connections cut, %d restarts:", r.Seconds, r.Cuts, len(r.Restarts))
-	for _, way := range slices.Sorted(maps.Keys(ways)) {
-		fmt.Fprintf(&b, " %s %d,", way, ways[way])
-	}
-	verdict := "\nno faults"
-	if len(r.Faults) > 0 {
-		verdict = "\nFAULTS: " + strings.Join(r.Faults, "\n")
-	}
-	return strings.TrimRight(b.String(), ",:") + verdict
-}
-
-// write saves the report and its chart in dir.
-func (r *Report) write(dir string) error {
-	data, err := json.MarshalIndent(r, "", "\t")
-	if err != nil {
-		return err
-	}
-	for name, content := range map[string]string{
-		"summary.json": string(data) + "\n", "summary.txt": r.String() + "\n", "soak.svg": r.chart(),
-	} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
-			return err
-		}
-	}
-	return nil
+	require.Contains(t, lines, "16.7,37.1 33.3,0.0")
 }
