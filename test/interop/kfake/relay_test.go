@@ -27,6 +27,7 @@ type relay struct {
 
 	fault       atomic.Pointer[produceFault]
 	maxRequest  atomic.Int64 // above this size, the broker disconnects; zero means no limit
+	oversized   atomic.Int64 // the requests above that size
 	produces    atomic.Int64
 	connections atomic.Int64
 }
@@ -57,6 +58,7 @@ func (r *relay) dial(ctx context.Context, network, address string) (net.Conn, er
 // exchange returns nil to close the connection.
 func (r *relay) exchange(broker net.Conn, request []byte) (response []byte) {
 	if limit := r.maxRequest.Load(); limit > 0 && int64(len(request)) > limit {
+		r.oversized.Add(1)
 		return nil
 	}
 	key := kmsg.Key(binary.BigEndian.Uint16(request[4:]))
