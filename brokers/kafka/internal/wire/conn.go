@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/segmentio/kafka-go/protocol"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -34,6 +35,8 @@ type conn struct {
 	rw       io.ReadWriter
 	clientID string
 	versions map[kmsg.Key]int16 // the broker's highest; nil until its first response
+	// mutedUntil is when the broker reads the connection again, after it has throttled a Produce request.
+	mutedUntil time.Time
 }
 
 // do sends req and decodes the response into resp.

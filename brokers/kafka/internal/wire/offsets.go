@@ -52,7 +52,7 @@ func (c *Client) listOffsets(ctx context.Context, leader int32, isolation kafka.
 		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: topic, Partitions: partitions})
 	}
 	var resp kmsg.ListOffsetsResponse
-	err := c.onBroker(ctx, leader, kmsg.ListOffsets, 0, func(c conn) error {
+	err := c.onBroker(ctx, leader, kmsg.ListOffsets, 0, func(c *conn) error {
 		req.Version = min(c.maxVersion(kmsg.ListOffsets), 5)
 		return c.do(req, &resp)
 	})
