@@ -5,16 +5,26 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/recovery"
 )
 
 // panicking is a transaction whose queued statements cannot be sent.
-type panicking struct{}
+type panicking struct {
+	recovery.TxControl[panicking, *Message, Failure, Verdict]
+}
 
-func (panicking) For(*Message) panicking                         { return panicking{} }
 func (panicking) Flush(context.Context, func(error) error) error { panic("wrong") }
+
+type panickingInbox struct{ Inbox[panicking] }
+
+func (panickingInbox) Control(tx panicking) recovery.TxControl[panicking, *Message, Failure, Verdict] {
+	return tx
+}
 
 func TestFlushThatPanicsIsAFailedAttempt(t *testing.T) {
 	e := &executor[panicking]{
+		inbox:    panickingInbox{},
 		classify: func(err error) error { return err },
 		handler:  HandlerFunc[panicking](func(context.Context, panicking, *Message) error { return nil }),
 	}

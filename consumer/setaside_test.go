@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 const (
@@ -184,6 +186,11 @@ func TestOutageWhileSettingAside(t *testing.T) {
 
 // slowClassifyInbox is slow to return after a handler fails.
 type slowClassifyInbox struct{ *asideInbox }
+
+// Session implements consumer.Inbox.
+func (in slowClassifyInbox) Session(subscriber string) stubinbox.Session[*Tx] {
+	return stubinbox.PerCall(subscriber, in.Process)
+}
 
 func (in slowClassifyInbox) Process(ctx context.Context, subscriber string, ms []*message,
 	apply func(context.Context, *Tx, []*message) error) ([]consumer.Verdict, error) {
@@ -458,13 +465,13 @@ type lockedNext struct {
 	locked bool
 }
 
-func (in *lockedNext) RetryDue(ctx context.Context, subscriber string, apply func(context.Context, *Tx, consumer.Failure) error,
-	failed func(*consumer.Failure, error, func() error) consumer.Disposition) (*consumer.Failure, error) {
+func (in *lockedNext) RetryDue(ctx context.Context, subscriber string, drain *stubinbox.Drain, apply func(context.Context, *Tx, consumer.Failure) error,
+	failed func(*consumer.Failure, error, func() error) recovery.Disposition) (*consumer.Failure, error) {
 	if in.locked {
 		in.locked = false
 		return nil, nil
 	}
-	f, err := in.asideInbox.RetryDue(ctx, subscriber, apply, failed)
+	f, err := in.asideInbox.RetryDue(ctx, subscriber, drain, apply, failed)
 	in.locked = f != nil
 	return f, err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 var errNoColumn = fmt.Errorf("%w: no such column", consumer.ErrPossibleOutage)
@@ -233,7 +234,12 @@ var errConnClosed = errors.New("conn closed")
 // losingInbox reports a handler's errConnClosed as an outage, like an inbox that lost its connection.
 type losingInbox struct{ *memInbox }
 
-// Process implements consumer.Inbox.
+// Session implements consumer.Inbox.
+func (in losingInbox) Session(subscriber string) stubinbox.Session[*Tx] {
+	return stubinbox.PerCall(subscriber, in.Process)
+}
+
+// Process runs one transaction.
 func (in losingInbox) Process(ctx context.Context, subscriber string, ms []*message,
 	apply func(context.Context, *Tx, []*message) error) ([]consumer.Verdict, error) {
 	v, err := in.memInbox.Process(ctx, subscriber, ms, apply)
@@ -286,7 +292,12 @@ func TestOutageCausedByOneMessageIsLimited(t *testing.T) {
 // losingAsideInbox is a losingInbox that can set messages aside.
 type losingAsideInbox struct{ *asideInbox }
 
-// Process implements consumer.Inbox.
+// Session implements consumer.Inbox.
+func (in losingAsideInbox) Session(subscriber string) stubinbox.Session[*Tx] {
+	return stubinbox.PerCall(subscriber, in.Process)
+}
+
+// Process runs one transaction.
 func (in losingAsideInbox) Process(ctx context.Context, subscriber string, ms []*message,
 	apply func(context.Context, *Tx, []*message) error) ([]consumer.Verdict, error) {
 	return losingInbox{in.memInbox}.Process(ctx, subscriber, ms, apply)

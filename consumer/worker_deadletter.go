@@ -72,14 +72,10 @@ func (w *worker[Tx]) publishDuringOutage(ctx context.Context, t *task) Verdict {
 	return SetAside
 }
 
-// recordDeadLetter tells an inbox with a timeline about f. Dead letters do not depend on the database,
+// recordDeadLetter adds f to the timeline. Dead letters do not depend on the database,
 // so a failure is only logged.
 func (w *worker[Tx]) recordDeadLetter(ctx context.Context, f Failure) {
-	recorder, ok := w.inbox.(deadLetterRecorder)
-	if !ok {
-		return
-	}
-	if err := recorder.RecordDeadLetter(ctx, w.subscriber, f); err != nil {
+	if err := w.inbox.RecordDeadLetter(ctx, w.subscriber, f); err != nil {
 		w.log.warn(ctx, "a dead letter was published, but is missing from the timeline", err)
 	}
 }

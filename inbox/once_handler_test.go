@@ -11,6 +11,8 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 // A handler that keeps the call of Once from an earlier loop would find the inbox's own record, and
@@ -49,9 +51,9 @@ func TestOnceRejectsTheMessageOfItsHandler(t *testing.T) {
 
 	_, err = b.Inbox.SetAside(b.ctx, subscriber, consumer.Failure{Message: message("retried", "a"), Reason: consumer.ReasonFailed})
 	require.NoError(t, err)
-	f, err := b.Inbox.RetryDue(b.ctx, subscriber,
+	f, err := b.Inbox.RetryDue(b.ctx, subscriber, new(stubinbox.Drain),
 		func(ctx context.Context, tx pgx.Tx, f consumer.Failure) error { return check(ctx, tx, f.Message.ID) },
-		func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Undone })
+		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
 	require.NoError(t, err)
 	require.NotNil(t, f)
 }

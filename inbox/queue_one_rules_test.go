@@ -12,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/postgres/txguard"
 )
 
 const (
@@ -30,7 +31,7 @@ func (b *fixture) queueOne(statement, account string) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Hour) // only a handler with a deadline defers its statements
 		defer cancel()
-		return tx.(consumer.BatchTx[pgx.Tx]).Flush(ctx, nil)
+		return txguard.ControlOf(tx).Flush(ctx, nil)
 	}, message(rand.Text(), ""))
 	return err
 }

@@ -9,17 +9,19 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 func TestRemovalSparesOtherRecords(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.setAside(failure(message("m1", "x"), 0))
 	b.MustExec(t, "insert into %s.processed_messages (subscriber_id, message_id) values ('other', 'm1'), ($1, 'm2')", subscriber)
-	_, _ = b.RetryDue(b.ctx, subscriber,
+	_, _ = b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain),
 		func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
-		func(_ *consumer.Failure, _ error, remove func() error) consumer.Disposition {
+		func(_ *consumer.Failure, _ error, remove func() error) recovery.Disposition {
 			require.NoError(t, remove())
-			return consumer.Removed
+			return recovery.Removed
 		})
 	b.requireAside(0)
 	require.Equal(t, 2, b.Processed(t))

@@ -41,7 +41,7 @@ func TestReplay(t *testing.T) {
 					if ahead && i+1 < len(batches) {
 						next = then(batches[i+1]...)
 					}
-					vs, err := s.Process(b.ctx, batch, b.record, next)
+					vs, err := s.Process(b.ctx, batch, b.record, next, unordered)
 					require.NoError(t, err)
 					got = append(got, vs...)
 				}
@@ -75,7 +75,7 @@ func TestReplayWaitsForConcurrentClaim(t *testing.T) {
 	_, err := b.process(b.record, old...)
 	require.NoError(t, err)
 	s := b.session()
-	_, err = s.Process(b.ctx, old, b.record, nil)
+	_, err = s.Process(b.ctx, old, b.record, nil, unordered)
 	require.NoError(t, err)
 
 	release := make(chan struct{})
@@ -84,7 +84,7 @@ func TestReplayWaitsForConcurrentClaim(t *testing.T) {
 	competitor := b.held(release, nil, message("c", "x"))
 	replay := make(chan processResult, 1)
 	go func() {
-		got, err := s.Process(b.ctx, []*consumer.Message{message("c", "x")}, b.record, nil)
+		got, err := s.Process(b.ctx, []*consumer.Message{message("c", "x")}, b.record, nil, unordered)
 		replay <- processResult{got, err}
 	}()
 	b.waiting(1)
@@ -103,14 +103,14 @@ func TestReplayWaitsForConcurrentDelete(t *testing.T) {
 		require.NoError(t, err)
 		s := b.session()
 		if replay {
-			_, err = s.Process(b.ctx, old, b.record, nil)
+			_, err = s.Process(b.ctx, old, b.record, nil, unordered)
 			require.NoError(t, err)
 		}
 		tx, err := b.Begin(b.ctx)
 		require.NoError(t, err)
 		_, err = tx.Exec(b.ctx, b.SQL("delete from %s.processed_messages where message_id = 'b'"))
 		require.NoError(t, err)
-		got, err := s.Process(b.ctx, old, b.record, nil)
+		got, err := s.Process(b.ctx, old, b.record, nil, unordered)
 		require.NoError(t, tx.Commit(b.ctx))
 		if err == nil {
 			t.Errorf("replay %v: %v, but the row was being deleted, and is gone", replay, got)
@@ -144,12 +144,12 @@ func TestReplayOnAReadOnlyServer(t *testing.T) {
 		readOnly.Store(false)
 		s := in.Session(subscriber)
 		if replay {
-			_, err = s.Process(b.ctx, old, b.record, nil)
+			_, err = s.Process(b.ctx, old, b.record, nil, unordered)
 			require.NoError(t, err)
 			s.Close(b.ctx) // as the runner does between batches of redelivered messages
 		}
 		readOnly.Store(true)
-		got, err := s.Process(b.ctx, old, b.record, nil)
+		got, err := s.Process(b.ctx, old, b.record, nil, unordered)
 		s.Close(b.ctx)
 		require.ErrorIs(t, err, consumer.ErrOutage, "replay %v: %v", replay, got)
 		pool.Reset()

@@ -49,7 +49,8 @@ func (d dueRetries) start(workers int, handle func(context.Context, *consumer.Me
 	require.NoError(d.t, err)
 	r, err := consumer.New(consumer.Config[pgx.Tx]{
 		Subscriber: "billing", Source: memory.New(), Inbox: in, Workers: workers, RetryPoll: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
-		Handler: consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, _ pgx.Tx, m *consumer.Message) error { return handle(ctx, m) }),
+		Unordered: true,
+		Handler:   consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, _ pgx.Tx, m *consumer.Message) error { return handle(ctx, m) }),
 	})
 	require.NoError(d.t, err)
 	for _, topic := range paused {

@@ -14,6 +14,7 @@ import (
 	"github.com/ackafter/ackafter/internal/recovery"
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 // planFixture retries on one connection, in a table whose statistics change only when the test says so.
@@ -38,8 +39,8 @@ func newPlanFixture(t *testing.T) *planFixture {
 	return b
 }
 
-func (b *planFixture) retry(ctx context.Context) *consumer.Failure {
-	f, err := b.oneConnection.RetryDue(ctx, "billing",
+func (b *planFixture) retry(drain *stubinbox.Drain) *consumer.Failure {
+	f, err := b.oneConnection.RetryDue(b.t.Context(), "billing", drain,
 		func(ctx context.Context, tx pgx.Tx, _ consumer.Failure) error {
 			// The first view has what this connection has not yet reported to the second.
 			return tx.QueryRow(ctx, `select own.seq_tup_read + own.idx_tup_fetch + reported.seq_tup_read + reported.idx_tup_fetch,
@@ -48,7 +49,7 @@ func (b *planFixture) retry(ctx context.Context) *consumer.Failure {
 				from pg_stat_xact_user_tables own join pg_stat_user_tables reported using (relid)
 				where relid = $1::text::regclass`, b.Table("failed_messages")).Scan(&b.rowsRead, &b.otherScans)
 		},
-		func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Undone })
+		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
 	require.NoError(b.t, err)
 	return f
 }
@@ -58,11 +59,11 @@ func TestRetryDoesNotReuseThePlanOfAnEmptyTable(t *testing.T) {
 	b := newPlanFixture(t)
 	b.MustExec(t, "vacuum analyze %s.failed_messages")
 	for range 10 { // the server considers a generic plan after five executions
-		require.Nil(t, b.retry(t.Context()))
+		require.Nil(t, b.retry(new(stubinbox.Drain)))
 	}
 
 	b.store(planBacklog, planBacklog/2)
-	require.NotNil(t, b.retry(t.Context()))
+	require.NotNil(t, b.retry(new(stubinbox.Drain)))
 	require.Less(t, b.rowsRead, 30*planBacklog)
 }
 
@@ -76,7 +77,7 @@ func TestBulkRetryDoesNotScanAllDueMessagesForEachKey(t *testing.T) {
 
 	drain := newDrain(1)
 	for !drain.FromBacklog() {
-		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
+		require.NotNil(t, b.retry(drain))
 	}
 	require.Less(t, b.rowsRead, 30*planBacklog)
 }
@@ -93,13 +94,12 @@ func TestSecondBacklogIsNotSearchedThroughAnOperatorsIndex(t *testing.T) {
 
 	drain := newDrain(100)
 	drain.KeepOrder = true
-	drain.Inbox = b.oneConnection
 	for !drain.FromBacklog() {
-		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
+		require.NotNil(t, b.retry(drain))
 	}
 	before := b.otherScans
 	for range 3 {
-		require.NotNil(t, b.retry(recovery.WithDrain(t.Context(), drain)))
+		require.NotNil(t, b.retry(drain))
 		require.Len(t, drain.Batch(), 100)
 	}
 	require.Less(t, b.otherScans-before, 30)
@@ -138,16 +138,16 @@ func TestIdlePollPassesNoDeadRows(t *testing.T) {
 	require.NoError(t, err)
 	b.MustExec(t, "delete from %s.failed_messages")
 
-	ctx := recovery.WithDrain(t.Context(), newDrain(0))
-	require.Less(t, b.fewestPages(func() { require.Nil(t, b.retry(ctx)) }), 10)
+	drain := newDrain(0)
+	require.Less(t, b.fewestPages(func() { require.Nil(t, b.retry(drain)) }), 10)
 }
 
 // The server keeps the plan that it chose for the empty table.
 func TestIdlePollReadsFewPagesOfASuddenBacklog(t *testing.T) {
 	b := newPlanFixture(t)
 	b.MustExec(t, "vacuum analyze %s.failed_messages")
-	ctx := recovery.WithDrain(t.Context(), newDrain(0))
-	poll := func() { require.Nil(t, b.retry(ctx)) }
+	drain := newDrain(0)
+	poll := func() { require.Nil(t, b.retry(drain)) }
 	for range 10 { // the server considers a generic plan after five executions
 		poll()
 	}
@@ -166,8 +166,8 @@ func TestSingleRetryReadsFewPages(t *testing.T) {
 			b.store(20*planBacklog, 20*planBacklog)
 			b.MustExec(t, "create table %s.saved as table %s.failed_messages")
 			fail := func() {
-				_, err := b.oneConnection.RetryDue(b.ctx, "billing", func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
-					func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Stored })
+				_, err := b.oneConnection.RetryDue(b.ctx, "billing", new(stubinbox.Drain), func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
+					func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Rewritten })
 				require.ErrorIs(t, err, errHandler)
 			}
 			// What a vacuum leaves depends on the snapshots of other tests, so the test sets the statistics.

@@ -12,6 +12,7 @@ import (
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/txguard"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
@@ -44,12 +45,12 @@ func TestCommitThatIsLostInTransitIsAnError(t *testing.T) {
 	session := b.inboxThrough(url).Session(subscriber)
 	defer session.Close(b.ctx)
 	// A connection's first commit follows a check of the layout, which would get the error instead.
-	_, err := session.Process(b.ctx, []*consumer.Message{message("first", "x")}, b.record, nil)
+	_, err := session.Process(b.ctx, []*consumer.Message{message("first", "x")}, b.record, nil, unordered)
 	require.NoError(t, err)
 	_, err = session.Process(b.ctx, []*consumer.Message{message("lost", "x")}, b.do(func(context.Context, pgx.Tx) error {
 		proxy.Cut()
 		return nil
-	}), nil)
+	}), nil, unordered)
 	require.ErrorIs(t, err, consumer.ErrOutcomeUnknown)
 	b.requireEffects(1)
 }
@@ -60,8 +61,8 @@ func TestBatchIsNotCommittedIfATriggerDropsItsFailures(t *testing.T) {
 	b.keepsRows("insert")
 	_, err := b.process(func(_ context.Context, tx pgx.Tx, fresh []*consumer.Message) error {
 		for _, m := range fresh {
-			own := tx.(consumer.BatchTx[pgx.Tx]).For(m)
-			require.True(t, own.(consumer.AsideTx).SetAside(failure(m, time.Hour)))
+			own := txguard.ControlOf(tx).For(m)
+			require.True(t, txguard.ControlOf(own).SetAside(failure(m, time.Hour)))
 		}
 		return nil
 	}, numbered(2)...)

@@ -17,7 +17,10 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/postgres/txguard"
+	"github.com/ackafter/ackafter/internal/recovery"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 const forGood = -1
@@ -35,15 +38,19 @@ func (b *fixture) setAside(f consumer.Failure) consumer.Verdict {
 
 // retry runs f for a due message and stores any failure.
 func (b *fixture) retry(f func(ctx context.Context, tx pgx.Tx) error) (*consumer.Failure, error) {
-	return b.RetryDue(b.ctx, subscriber, func(ctx context.Context, tx pgx.Tx, failure consumer.Failure) error {
+	return b.retryWith(new(stubinbox.Drain), f)
+}
+
+func (b *fixture) retryWith(drain *stubinbox.Drain, f func(ctx context.Context, tx pgx.Tx) error) (*consumer.Failure, error) {
+	return b.RetryDue(b.ctx, subscriber, drain, func(ctx context.Context, tx pgx.Tx, failure consumer.Failure) error {
 		return b.do(f)(ctx, tx, []*consumer.Message{failure.Message})
 	}, again)
 }
 
 // again counts an attempt and makes the message due immediately.
-func again(f *consumer.Failure, err error, _ func() error) consumer.Disposition {
+func again(f *consumer.Failure, err error, _ func() error) recovery.Disposition {
 	f.Error, f.Attempts, f.RetryIn = err.Error(), f.Attempts+1, 0
-	return consumer.Stored
+	return recovery.Rewritten
 }
 
 func succeed(context.Context, pgx.Tx) error { return nil }
@@ -70,7 +77,7 @@ func TestSetAsideKeepsTheMessage(t *testing.T) {
 	b.requireAside(1)
 
 	var seen *consumer.Message
-	_, err = b.RetryDue(b.ctx, subscriber, func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
+	_, err = b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
 		seen = f.Message
 		return nil
 	}, again)
@@ -99,7 +106,7 @@ func TestSetAsideNilAndEmpty(t *testing.T) {
 	b.setAside(failure(tombstone, 0))
 	b.setAside(failure(empty, 0))
 	for range 2 {
-		_, err := b.RetryDue(b.ctx, subscriber, func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
+		_, err := b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
 			m := f.Message
 			require.Equal(t, m.ID == "m1", m.Body == nil)
 			require.Nil(t, m.Key)
@@ -209,8 +216,8 @@ func TestSetAsidePanicLeavesNoTrace(t *testing.T) {
 func TestSetAsideNotCounted(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.setAside(failure(message("m1", "x"), 0))
-	_, err := b.RetryDue(b.ctx, subscriber, func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
-		func(*consumer.Failure, error, func() error) consumer.Disposition { return consumer.Undone })
+	_, err := b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
+		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
 	require.ErrorIs(t, err, errHandler)
 	require.Equal(t, 3, b.Int(t, "select attempts from %s.failed_messages"))
 }
@@ -279,7 +286,7 @@ func TestSetAsideOutageIsNoCrash(t *testing.T) {
 	in, err := inbox.NewWithConfig(pool, inbox.Config{Schema: b.Schema})
 	require.NoError(t, err)
 	for range 3 {
-		_, err = in.RetryDue(b.ctx, subscriber, func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
+		_, err = in.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
 			require.Zero(t, f.Crashes)
 			proxy.Refuse()
 			proxy.Cut()
@@ -296,12 +303,12 @@ func TestSetAsideOutageIsNoCrash(t *testing.T) {
 	defer func() { _ = other.Rollback(b.ctx) }()
 	_, err = other.Exec(b.ctx, b.SQL("select from %s.failed_messages for update"))
 	require.NoError(t, err)
-	f, err := in.RetryDue(b.ctx, subscriber, nil, nil)
+	f, err := in.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), nil, nil)
 	require.NoError(t, err)
 	require.Nil(t, f)
 	require.NoError(t, other.Rollback(b.ctx))
 
-	_, err = in.RetryDue(b.ctx, subscriber, func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
+	_, err = in.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
 		require.Zero(t, f.Crashes)
 		return nil
 	}, again)
@@ -413,13 +420,13 @@ func TestSetAsideWithTheBatchRefused(t *testing.T) {
 func TestSetAsideWithTheBatchRevokesTransaction(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	vs, err := b.process(func(ctx context.Context, tx pgx.Tx, fresh []*consumer.Message) error {
-		left := tx.(consumer.BatchTx[pgx.Tx]).For(fresh[0])
-		require.True(t, left.(consumer.AsideTx).SetAside(failure(fresh[0], 0)))
+		left := txguard.ControlOf(tx).For(fresh[0])
+		require.True(t, txguard.ControlOf(left).SetAside(failure(fresh[0], 0)))
 		insert := b.SQL("insert into %s.effects values ('left behind')")
 		require.ErrorIs(t, inbox.Queue(left, insert), pgx.ErrTxClosed)
 		_, err := left.Exec(ctx, insert)
 		require.ErrorIs(t, err, pgx.ErrTxClosed)
-		return b.record(ctx, tx.(consumer.BatchTx[pgx.Tx]).For(fresh[1]), fresh[1:])
+		return b.record(ctx, txguard.ControlOf(tx).For(fresh[1]), fresh[1:])
 	}, message("m1", "x"), message("m2", "x"))
 	require.NoError(t, err)
 	require.Equal(t, verdicts(consumer.SetAside, consumer.Processed), vs)
@@ -449,17 +456,17 @@ type lostResponseInbox struct {
 }
 
 type forgetfulSession struct {
-	consumer.Session[pgx.Tx]
+	stubinbox.Session[pgx.Tx]
 	in *lostResponseInbox
 }
 
-func (in *lostResponseInbox) Session(subscriber string) consumer.Session[pgx.Tx] {
+func (in *lostResponseInbox) Session(subscriber string) stubinbox.Session[pgx.Tx] {
 	return forgetfulSession{in.Inbox.Session(subscriber), in}
 }
 
 func (s forgetfulSession) Process(ctx context.Context, ms []*consumer.Message,
-	apply func(context.Context, pgx.Tx, []*consumer.Message) error, next func() []*consumer.Message) ([]consumer.Verdict, error) {
-	vs, err := s.Session.Process(ctx, ms, apply, next)
+	apply func(context.Context, pgx.Tx, []*consumer.Message) error, next func() []*consumer.Message, options recovery.ClaimOptions) ([]consumer.Verdict, error) {
+	vs, err := s.Session.Process(ctx, ms, apply, next, options)
 	if err == nil && !s.in.lost.Swap(true) {
 		s.Close(ctx)
 		return nil, consumer.ErrOutcomeUnknown

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 // slowSweep adds a delay on the server to the statement that unblocks messages.
@@ -37,7 +38,7 @@ func TestSlowSweepLeavesTimeForRetries(t *testing.T) {
 	in, err := NewWithConfig(pool, Config{Schema: db.Schema})
 	require.NoError(t, err)
 	began := time.Now()
-	_, err = in.RetryDue(t.Context(), "billing", nil, nil)
+	_, err = in.RetryDue(t.Context(), "billing", new(stubinbox.Drain), nil, nil)
 	require.NoError(t, err)
 	require.Greater(t, in.stateOf("billing").sweeper.next.Sub(began), 3*sweepInterval)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/recovery"
 )
 
 func processCases[Tx any]() caseSet[Tx] {
@@ -21,6 +22,7 @@ func processCases[Tx any]() caseSet[Tx] {
 		"ids are compared byte by byte":  suite[Tx].ids,
 		"a failure leaves no trace":      suite[Tx].failure,
 		"concurrent claims":              suite[Tx].concurrentClaims,
+		"an unused claim is rolled back": suite[Tx].session,
 	}
 }
 
@@ -28,7 +30,7 @@ func (s suite[Tx]) once(ctx context.Context) {
 	s.requireVerdicts(ctx, messages("a"), consumer.Processed)
 	s.requireVerdicts(ctx, messages("a"), consumer.Duplicate)
 	s.requireEffects(ctx, "a")
-	_, err := s.Inbox.Process(ctx, "another", messages("a"), s.apply)
+	_, err := s.process(ctx, "another", messages("a"), s.apply)
 	require.NoError(s.t, err)
 	s.requireEffects(ctx, "a", "a")
 }
@@ -36,7 +38,7 @@ func (s suite[Tx]) once(ctx context.Context) {
 func (s suite[Tx]) batch(ctx context.Context) {
 	s.requireVerdicts(ctx, messages("b"), consumer.Processed)
 	var calls [][]*consumer.Message
-	got, err := s.Inbox.Process(ctx, subscriber, messages("c", "b", "a", "c"), func(ctx context.Context, tx Tx, fresh []*consumer.Message) error {
+	got, err := s.process(ctx, subscriber, messages("c", "b", "a", "c"), func(ctx context.Context, tx Tx, fresh []*consumer.Message) error {
 		calls = append(calls, slices.Clone(fresh))
 		return s.apply(ctx, tx, fresh)
 	})
@@ -44,6 +46,24 @@ func (s suite[Tx]) batch(ctx context.Context) {
 	require.Equal(s.t, [][]*consumer.Message{messages("c", "a")}, calls, "one call of apply, with the new messages in order")
 	require.Equal(s.t, []consumer.Verdict{consumer.Processed, consumer.Duplicate, consumer.Processed, consumer.Duplicate}, got)
 	s.requireEffects(ctx, "a", "b", "c")
+}
+
+func (s suite[Tx]) session(ctx context.Context) {
+	session := s.Inbox.Session(subscriber)
+	defer session.Close(ctx)
+	process := func(ms, next []*consumer.Message) {
+		got, err := session.Process(ctx, ms, s.apply, func() []*consumer.Message { return next }, recovery.ClaimOptions{})
+		require.NoError(s.t, err)
+		require.Equal(s.t, []consumer.Verdict{consumer.Processed}, got, ms[0].ID)
+	}
+	b := messages("b")
+	process(messages("a"), b)
+	process(b, messages("passed over"))
+	process(messages("c"), messages("left"))
+	session.Close(ctx)
+	s.requireVerdicts(ctx, messages("passed over", "left"), consumer.Processed, consumer.Processed)
+	process(messages("d"), nil)
+	s.requireEffects(ctx, "a", "b", "c", "d", "passed over", "left")
 }
 
 func (s suite[Tx]) hashes(ctx context.Context) {
@@ -69,7 +89,7 @@ func (s suite[Tx]) ids(ctx context.Context) {
 
 func (s suite[Tx]) failure(ctx context.Context) {
 	process := func(ctx context.Context, then func(context.Context) error) error {
-		_, err := s.Inbox.Process(ctx, subscriber, messages("a", "b"), func(ctx context.Context, tx Tx, fresh []*consumer.Message) error {
+		_, err := s.process(ctx, subscriber, messages("a", "b"), func(ctx context.Context, tx Tx, fresh []*consumer.Message) error {
 			return errors.Join(s.apply(ctx, tx, fresh), then(ctx))
 		})
 		return err
@@ -110,7 +130,7 @@ func (s suite[Tx]) concurrentClaims(ctx context.Context) {
 func (s suite[Tx]) claimConcurrently(ctx context.Context, ms []*consumer.Message, outcome error) {
 	err := consumer.ErrContention
 	for errors.Is(err, consumer.ErrContention) && ctx.Err() == nil {
-		_, err = s.Inbox.Process(ctx, subscriber, ms, func(ctx context.Context, tx Tx, fresh []*consumer.Message) error {
+		_, err = s.process(ctx, subscriber, ms, func(ctx context.Context, tx Tx, fresh []*consumer.Message) error {
 			return errors.Join(s.apply(ctx, tx, fresh), outcome)
 		})
 	}

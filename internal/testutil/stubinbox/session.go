@@ -1,0 +1,64 @@
+package stubinbox
+
+import (
+	"context"
+	"time"
+
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/recovery"
+)
+
+type (
+	// Session is the result of consumer.Inbox.Session.
+	Session[Tx any] = recovery.Session[Tx, *consumer.Message, consumer.Verdict]
+	// Control is the result of consumer.Inbox.Control.
+	Control[Tx any] = recovery.TxControl[Tx, *consumer.Message, consumer.Failure, consumer.Verdict]
+	// Drain is the argument of consumer.Inbox.RetryDue. Its zero value asks for one message.
+	Drain = recovery.Drain[consumer.Failure]
+	// ProcessFunc runs one transaction, like inbox.Inbox.Process.
+	ProcessFunc[Tx any] = func(ctx context.Context, subscriber string, ms []*consumer.Message,
+		apply func(context.Context, Tx, []*consumer.Message) error) ([]consumer.Verdict, error)
+)
+
+// PerCall returns a session that calls process for each batch, and never claims in advance.
+func PerCall[Tx any](subscriber string, process ProcessFunc[Tx]) Session[Tx] {
+	return perCall[Tx]{subscriber, process}
+}
+
+type perCall[Tx any] struct {
+	subscriber string
+	process    ProcessFunc[Tx]
+}
+
+func (s perCall[Tx]) Process(ctx context.Context, ms []*consumer.Message, apply func(context.Context, Tx, []*consumer.Message) error,
+	_ func() []*consumer.Message, _ recovery.ClaimOptions) ([]consumer.Verdict, error) {
+	return s.process(ctx, s.subscriber, ms, apply)
+}
+
+func (perCall[Tx]) DuplicateAge(*consumer.Message) time.Duration { return 0 }
+
+func (perCall[Tx]) Close(context.Context) {}
+
+// PlainControl controls a transaction that queues no statements, and sets no message aside within its batch.
+type PlainControl[Tx any] struct{ Tx Tx }
+
+// For implements recovery.TxControl.
+func (c PlainControl[Tx]) For(*consumer.Message) Tx { return c.Tx }
+
+// Flush implements recovery.TxControl.
+func (PlainControl[Tx]) Flush(context.Context, func(error) error) error { return nil }
+
+// SetAside implements recovery.TxControl.
+func (PlainControl[Tx]) SetAside(consumer.Failure) bool { return false }
+
+// Conflict implements recovery.TxControl.
+func (PlainControl[Tx]) Conflict() error { return nil }
+
+// KeyDraining implements recovery.TxControl.
+func (PlainControl[Tx]) KeyDraining([]byte) bool { return false }
+
+// KnownDuplicate implements recovery.TxControl.
+func (PlainControl[Tx]) KnownDuplicate(*consumer.Message) bool { return false }
+
+// VerdictByPosition implements recovery.TxControl.
+func (PlainControl[Tx]) VerdictByPosition() consumer.Verdict { return 0 }
