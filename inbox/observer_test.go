@@ -77,7 +77,7 @@ func TestObserverSeesEachMessageOnce(t *testing.T) {
 			b, w := newFixture(t, inbox.Config{}), &recorder{}
 			b.MustExec(t, "insert into %s.processed_messages values ('billing', 'old', now() - interval '2 h')")
 			broker, stop := runtest.Start(t, consumer.Config[pgx.Tx]{
-				Inbox: b.Inbox, Observer: w.observer(), MaxBatch: maxBatch, Attempts: 1,
+				Inbox: b.Inbox, Observer: w.observer(), MaxBatch: maxBatch, Attempts: 1, Unordered: true,
 				RetryLater: []time.Duration{time.Millisecond, time.Millisecond}, RetryPoll: 20 * time.Millisecond,
 				Handler: consumer.HandlerFunc[pgx.Tx](func(ctx context.Context, _ pgx.Tx, m *consumer.Message) error {
 					assert.Same(t, w, ctx.Value(witnessKey{}))

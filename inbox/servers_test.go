@@ -13,6 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/postgres/horizon"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
@@ -28,6 +29,7 @@ func TestCancelledWaitForAStandbyIsNoConfirmation(t *testing.T) {
 	pc.ConnConfig.RuntimeParams["synchronous_commit"] = "on"
 	var warned string
 	p := plan
+	p.Subscriber = horizon.CheckSubscriber // the commit of any other's horizon would wait for the standby
 	p.Warn = func(problem string) { warned += problem }
 	require.NoError(t, b.inboxOn(pc.Copy(), inbox.Config{}).Check(b.ctx, p))
 	require.Contains(t, warned, "inbox.OnNotice")
