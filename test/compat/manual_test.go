@@ -123,7 +123,9 @@ func (files tree) markBlocks(t *testing.T) {
 	}
 }
 
-func isProgram(block string) bool { return strings.HasPrefix(scan(block).text, scan("package main").text) }
+func isProgram(block string) bool {
+	return strings.HasPrefix(scan(block).text, scan("package main").text)
+}
 
 // tokens is Go source without its comments and layout.
 type tokens struct {

@@ -37,7 +37,9 @@ func newChecker(t *testing.T, files tree) *checker {
 	platform := build.Default
 	platform.BuildTags = []string{"citus", "cluster", "recovery", "versions"}
 	platform.JoinPath = path.Join
-	platform.OpenFile = func(name string) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(files[name].text)), nil }
+	platform.OpenFile = func(name string) (io.ReadCloser, error) {
+		return io.NopCloser(strings.NewReader(files[name].text)), nil
+	}
 	for _, name := range files.names() {
 		if path.Ext(name) != ".go" {
 			continue
