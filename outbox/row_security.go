@@ -47,9 +47,7 @@ func (s *store) checkRowSecurity(ctx context.Context) (hidden, err error) {
 	err = s.transact(ctx, func(b *pgx.Batch) {
 		checkRead(b, "outbox", s.sql.explainOutbox, s.destination)
 		checkRead(b, "failed_messages", s.sql.explainFailed, s.subscriber)
-		if s.features().scheduled {
-			checkRead(b, "outbox_scheduled", s.sql.explainScheduled, s.destination)
-		}
+		checkRead(b, "outbox_scheduled", s.sql.explainScheduled, s.destination)
 		b.Queue(s.sql.explainDelete).QueryRow(deletion.Scan)
 	})
 	switch {

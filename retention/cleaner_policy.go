@@ -35,6 +35,11 @@ func (c *Cleaner) syncPeriods(ctx context.Context, changes horizon.Periods, reco
 		if err := migrations.CheckFeature(ctx, tx, c.cfg.Schema, migrations.Retention); err != nil {
 			return err
 		}
+		if record { // a dry run works with less
+			if err := pgtx.CheckPrivileges(ctx, tx, c.cfg.Schema, pgtx.CleanerGrants); err != nil {
+				return err
+			}
+		}
 		previous, err := horizon.ReadPeriods(ctx, tx, c.cfg.Schema)
 		if err != nil {
 			return err
@@ -86,8 +91,7 @@ on conflict (kind) do update set keep = excluded.keep`, kind, keep)
 	return nil
 }
 
-// reportChange warns about a shorter period. If record is set, it adds a change to the operator history,
-// provided that the table exists and the role may write to it.
+// reportChange warns about a shorter period. If record is set, it adds a change to the operator history.
 func (c *Cleaner) reportChange(ctx context.Context, tx pgx.Tx, kind string, from, to time.Duration, record bool) error {
 	if to < min(from, Forever) {
 		c.cfg.Logger.WarnContext(ctx, "the retention period is shorter than the recorded one, and replaces it", "kind", kind, "keep", to, "recorded", from)
@@ -96,15 +100,7 @@ func (c *Cleaner) reportChange(ctx context.Context, tx pgx.Tx, kind string, from
 		return nil
 	}
 	change := fmt.Sprintf("%s: %s -> %s", kind, formatPeriod(from), formatPeriod(to))
-	catalog, err := pgtx.ReadCatalog(ctx, tx, c.cfg.Schema, pgtx.HistoryGrants.Tables()...)
-	if err != nil {
-		return err
-	}
-	if !catalog.Allows(pgtx.HistoryGrants) {
-		c.cfg.Logger.WarnContext(ctx, "the retention change is not recorded in the history: the role cannot insert into operator_actions", "change", change)
-		return nil
-	}
-	_, err = tx.Exec(ctx, `insert into `+c.schema+`.operator_actions (actor, action, subscriber_id, message_id, note)
+	_, err := tx.Exec(ctx, `insert into `+c.schema+`.operator_actions (actor, action, subscriber_id, message_id, note)
 values (coalesce(nullif($1::text, ''), current_user::text), 'retention', '', '', $2::text)`, plaintext.Short(c.cfg.Actor, 200), change)
 	return err
 }

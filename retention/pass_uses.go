@@ -23,16 +23,15 @@ func (p pass) cleanStepUses(ctx context.Context) {
 }
 
 // sweepStepUses deletes the rows of step_uses that workers have left behind, for example when they stopped. The
-// rows have no age, so the table is read by its index. A schema or role without the table is no error.
+// rows have no age, so the table is read by its index.
 func (p pass) sweepStepUses(ctx context.Context) error {
 	var catalog pgtx.Catalog
 	err := p.cfg.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) (err error) {
-		catalog, err = pgtx.ReadCatalog(ctx, conn, p.cfg.Schema, steprow.Tables()...)
+		catalog, err = pgtx.ReadCatalog(ctx, conn, p.cfg.Schema, stepsTable)
 		return err
 	})
 	// If row-level security hid a step, its row would look unneeded.
-	seesSteps := catalog.Can("select", stepsTable) && !catalog.Filtered(stepsTable)
-	if !seesSteps || !catalog.Allows(pgtx.CleanStepUsesGrants) {
+	if err != nil || catalog.Filtered(stepsTable) {
 		return err
 	}
 	sql := steprow.SQL{Schema: p.schema}

@@ -4,15 +4,13 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/postgres/horizon"
-	"github.com/ackafter/ackafter/migrations"
 )
 
 // table defines when the rows of a table expire.
 type table struct {
 	name            string
-	feature         migrations.Feature // empty for core tables
-	column          string             // timestamp from which the retention period is measured
-	kind            string             // row of the retention table; if empty, keep applies
+	column          string // timestamp from which the retention period is measured
+	kind            string // row of the retention table; if empty, keep applies
 	keep            time.Duration
 	condition       string // additional SQL condition
 	hasSubscriber   bool   // the period depends on the column subscriber_id
@@ -32,26 +30,24 @@ func tables() []table {
 		{name: "discarded_messages", column: "discarded_at", kind: discarded, hasSubscriber: true},
 		{
 			name:            "operator_actions",
-			feature:         migrations.Operators,
 			column:          "acted_at",
 			kind:            actions,
 			hasSubscriber:   true,
 			keepWhileFailed: true,
 			condition:       "action <> 'retention'",
 		},
-		{name: "duplicate_ages", feature: migrations.Duplicates, column: "day", keep: 400 * 24 * time.Hour},
-		{name: "redeliveries", feature: migrations.Duplicates, column: "last_at", kind: processed, hasSubscriber: true},
-		{name: stepsTable, feature: migrations.Steps, column: "expires_at"},
-		{name: "api_idempotency", feature: migrations.Idempotency, column: "key_expires_at", condition: "state <> 'pending'"},
+		{name: "duplicate_ages", column: "day", keep: 400 * 24 * time.Hour},
+		{name: "redeliveries", column: "last_at", kind: processed, hasSubscriber: true},
+		{name: stepsTable, column: "expires_at"},
+		{name: "api_idempotency", column: "key_expires_at", condition: "state <> 'pending'"},
 		{
 			name:          "api_idempotency",
-			feature:       migrations.Idempotency,
 			column:        "expires_at",
 			clearBodyOnly: true,
 			condition:     "state <> 'pending' and key_expires_at >= now() and (response_body is not null or response_headers is not null)",
 		},
-		{name: "webhook_receipts", feature: migrations.Webhooks, column: "received_at", kind: receipts},
-		{name: "timeline", feature: migrations.Timeline, column: "recorded_at", kind: timeline},
+		{name: "webhook_receipts", column: "received_at", kind: receipts},
+		{name: "timeline", column: "recorded_at", kind: timeline},
 		{name: inboxTable, column: "processed_at", kind: processed, hasSubscriber: true, keepWhileFailed: true},
 	}
 }

@@ -64,7 +64,7 @@ const (
 const faultsSQL = `
 create table %s.faults (counter text, point text, subject text, action text, max_hits int);
 
-create function %s.inject() returns trigger language plpgsql as $$
+create function %s.inject() returns trigger language plpgsql security definer as $$
 declare
 	fault record;
 begin

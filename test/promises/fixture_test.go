@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/outbox"
@@ -44,6 +45,7 @@ func newFixture(t *testing.T) *fixture {
 func newFixtureOn(t *testing.T, databaseURL string) *fixture {
 	t.Helper()
 	db := pgtest.On(t, databaseURL)
+	createRole(t, db)
 	f := &fixture{
 		t:        t,
 		db:       db,
@@ -54,6 +56,21 @@ func newFixtureOn(t *testing.T, databaseURL string) *fixture {
 	}
 	f.createTriggers()
 	return f
+}
+
+// createRole creates the role of the workers, which is named like the schema. On the library's tables, it has exactly what
+// `ackafter grants ROLE --uses app,idempotency,steps,webhooks` prints.
+func createRole(t *testing.T, db *pgtest.DB) {
+	db.MustExec(t, "create role %s; revoke all on all tables in schema %s from public")
+	t.Cleanup(func() { _, _ = db.Exec(context.Background(), db.SQL("drop owned by %s; drop role %s")) }) // the server may be gone
+	for _, c := range pgtx.Components() {
+		if !slices.Contains([]string{"stale", "timeline", "viewer", "operator"}, c.Name) {
+			db.Grant(t, "%s", pgtx.Union(c.Required...))
+		}
+	}
+	// These apply to the tables that the test creates afterwards.
+	db.MustExec(t, `alter default privileges in schema %s grant all on tables to %s;
+		alter default privileges in schema %s grant all on sequences to %s`)
 }
 
 const day = 24 * time.Hour

@@ -91,11 +91,15 @@ func runWorker(service string) error {
 	}()
 
 	app, err := ackafter.Open(ctx, ackafter.Config{
-		DatabaseURL:   s.DatabaseURL,
-		Schema:        s.Schema,
-		Keep:          s.Keep,
-		Retention:     retention.Config{Interval: s.CleanerInterval},
-		ConfigurePool: func(c *pgxpool.Config) { c.ConnConfig.RuntimeParams["search_path"] = s.Schema }, // for the ledger
+		DatabaseURL:    s.DatabaseURL,
+		Schema:         s.Schema,
+		Keep:           s.Keep,
+		Retention:      retention.Config{Interval: s.CleanerInterval},
+		SkipMigrations: true,
+		ConfigurePool: func(c *pgxpool.Config) {
+			c.ConnConfig.RuntimeParams["search_path"] = s.Schema // for the ledger
+			c.ConnConfig.RuntimeParams["role"] = s.Schema        // see createRole
+		},
 	})
 	if err != nil {
 		return err

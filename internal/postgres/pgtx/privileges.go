@@ -75,27 +75,22 @@ func CheckPrivileges(ctx context.Context, db Querier, schema string, needed Gran
 // and lists the GRANT statements to run. If a table or column is missing, the error says to migrate. Both
 // errors match pgerr.IsConfig.
 //
-// Unlike [Catalog.Allows], Check accepts a privilege on any one column in place of that on the table,
-// because it can be all that a statement needs.
+// Unlike [Catalog.Allows], Check accepts a privilege on every column in place of that on the table. For
+// update, one column is enough, because that can be all that a statement needs. Check skips a sequence that
+// does not exist, because a view or a rebuilt table has none of that name.
 func (c Catalog) Check(needed Grants) error {
-	return c.check(needed, func(privilege, table string) bool {
-		return c.Can(privilege, table) || c.canOnAnyColumn(privilege, table)
-	})
-}
-
-// Explain returns the reason why [Catalog.Allows] is false, as an error of [Catalog.Check].
-func (c Catalog) Explain(needed Grants) error { return c.check(needed, c.Can) }
-
-func (c Catalog) check(needed Grants, can func(privilege, table string) bool) error {
 	var statements []string
 	if !c.usage {
 		statements = append(statements, fmt.Sprintf("grant usage on schema %s to %s;", c.quoted, c.role))
 	}
 	for _, name := range needed.Tables() {
+		if !c.HasTable(name) && strings.HasSuffix(name, "_seq") {
+			continue
+		}
 		if !c.HasTable(name) {
 			return fmt.Errorf("%w, %s: %s", errNoTable, pgx.Identifier{c.schema, name}.Sanitize(), migrateRemedy)
 		}
-		missing := slices.DeleteFunc(needed.On(name), func(p string) bool { return can(p, name) })
+		missing := slices.DeleteFunc(needed.On(name), func(p string) bool { return c.Can(p, name) || c.canOnColumns(p, name) })
 		if slices.ContainsFunc(missing, func(p string) bool { return !c.hasSubject(p, name) }) {
 			return fmt.Errorf("%w in %s: %s", errNoColumn, pgx.Identifier{c.schema, name}.Sanitize(), migrateRemedy)
 		}
@@ -110,8 +105,12 @@ func (c Catalog) check(needed Grants, can func(privilege, table string) bool) er
 	return nil
 }
 
-func (c Catalog) canOnAnyColumn(privilege, table string) bool {
-	return slices.ContainsFunc(c.tables[table].privileges, func(held string) bool { return strings.HasPrefix(held, privilege+" (") })
+func (c Catalog) canOnColumns(privilege, table string) bool {
+	t := c.tables[table]
+	lacking := slices.DeleteFunc(slices.Clone(t.columns), func(column string) bool {
+		return slices.Contains(t.privileges, privilege+" ("+column+")")
+	})
+	return len(lacking) == 0 || (privilege == "update" && len(lacking) < len(t.columns))
 }
 
 // WithRemedy adds the remedy to an error from one of the library's own statements, if a table or a

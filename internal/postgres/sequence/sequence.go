@@ -55,9 +55,6 @@ type Monitor struct {
 	// parameters. Empty means all rows.
 	Where string
 	Args  []any
-	// OnUnreadable, if set, is called at most once, with the missing GRANT statement, if the role
-	// may not read the sequence. Such a role can detect only a cached sequence.
-	OnUnreadable func(grant string)
 
 	result  error
 	expires time.Time
@@ -90,21 +87,13 @@ func (m *Monitor) checkOn(ctx context.Context, db DB) error {
 }
 
 func (m *Monitor) check(ctx context.Context, db DB) error {
-	var name, role string
+	var name string
 	var cache int64
-	var readable bool
-	if err := m.queryRow(ctx, db, catalogSQL, []any{m.table(), m.Column.Name}, &name, &cache, &readable, &role); err != nil {
+	if err := m.queryRow(ctx, db, catalogSQL, []any{m.table(), m.Column.Name}, &name, &cache); err != nil {
 		return err
 	}
 	if cache > 1 {
 		return m.outOfOrder(name, fmt.Sprintf("has a cache of %d instead of 1", cache), "order by {time}, {column}")
-	}
-	if !readable {
-		if m.OnUnreadable != nil {
-			m.OnUnreadable(fmt.Sprintf("grant select on %s to %s;", name, role))
-			m.OnUnreadable = nil
-		}
-		return nil
 	}
 	var cutoff *time.Time
 	if err := m.queryRow(ctx, db, m.expand(cutoffSQL, name), m.Args, &cutoff); err != nil {
@@ -166,7 +155,7 @@ const (
 	// The statistics of a queue table are usually stale, and would often lead to a scan of all its rows.
 	settingsSQL = `select set_config('enable_seqscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true)`
 
-	catalogSQL = `select name, seqcache, has_sequence_privilege(seqrelid, 'select'), quote_ident(current_user)
+	catalogSQL = `select name, seqcache
 from pg_get_serial_sequence($1::text, $2::text) name join pg_catalog.pg_sequence on seqrelid = name::regclass`
 
 	// A statement reads the sequence after it takes its snapshot, so a concurrent insert never matches.

@@ -22,3 +22,13 @@ grant all on all tables in schema %s to %s_role; grant all on all sequences in s
 	t.Cleanup(pool.Close)
 	return pool
 }
+
+// Grant gives role the use of the schema, and the privileges in grants, which are by table as in pgtx.Grants.
+func (db *DB) Grant(t testing.TB, role string, grants map[string]string) {
+	t.Helper()
+	sql := "grant usage on schema %s to " + role
+	for table, privileges := range grants {
+		sql += "; grant " + privileges + " on %s." + table + " to " + role
+	}
+	db.MustExec(t, sql)
+}

@@ -14,15 +14,8 @@ func (c *checker) sequences(ctx context.Context) error {
 	var errs []error
 	var checked []string
 	for _, column := range []sequence.Column{sequence.FailedMessages(c.Schema), sequence.Outbox(c.Schema), sequence.WebhookDeliveries(c.Schema)} {
-		readable := true
-		monitor := sequence.Monitor{
-			Column: column,
-			OnUnreadable: func(grant string) {
-				readable = false
-				c.addf(Note, "the sequence of %s was not checked: %s", column.Table, grant)
-			},
-		}
-		if err := monitor.Check(ctx, c.unprepared); err == nil && readable {
+		monitor := sequence.Monitor{Column: column}
+		if err := monitor.Check(ctx, c.unprepared); err == nil {
 			checked = append(checked, column.Table)
 		} else if !pgerr.IsUndefinedOrDenied(err) {
 			errs = append(errs, err)
