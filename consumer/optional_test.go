@@ -35,11 +35,10 @@ type capableSource struct {
 	calls              list[string]
 }
 
-func (s *capableSource) Validate() error       { return s.invalid }
-func (s *capableSource) Health() error         { return s.unhealthy }
-func (s *capableSource) Stopped(error)         { s.calls.add("Stopped") }
-func (*capableSource) System() string          { return "capable" }
-func (*capableSource) Traits() consumer.Traits { return consumer.Traits{TypeOptional: true} }
+func (s *capableSource) Validate() error { return s.invalid }
+func (s *capableSource) Health() error   { return s.unhealthy }
+func (s *capableSource) Stopped(error)   { s.calls.add("Stopped") }
+func (*capableSource) System() string    { return "capable" }
 
 func (s *capableSource) Check(context.Context, consumer.Plan) error {
 	s.calls.add("Check")

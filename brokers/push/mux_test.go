@@ -16,7 +16,7 @@ func TestMuxDoesNotSkipMessagesWhoseLoopSetsNoType(t *testing.T) {
 	f := newFixture(t, push.Config{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	mux := consumer.Mux[pgx.Tx]{Handlers: map[string]consumer.Handler[pgx.Tx]{"paid": f.cfg.Handler}, Unknown: consumer.SkipUnknown}
+	mux := consumer.Mux[pgx.Tx]{Handlers: map[string]consumer.Handler[pgx.Tx]{"paid": f.cfg.Handler}, Unknown: consumer.SkipUnknownAndUntyped}
 	f.cfg.Handler = mux
 	wait := f.start(ctx)
 	m := runtest.Messages(1)[0]
