@@ -2,7 +2,6 @@ package sqllibraries
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"testing"
@@ -20,7 +19,7 @@ func TestAfterCommitFollowsNestedTransactionsOfGORM(t *testing.T) {
 		t.Run(fmt.Sprint(maxBatch), func(t *testing.T) {
 			t.Parallel()
 			b := newBank(t)
-			db := openGORM(t, openSQL(t, b.pool))
+			orm := lend(t, openGORM(t, openSQL(t, b.pool)))
 			errUndo := errors.New("undo")
 			var cached int64
 			add := func(g *gorm.DB, p payment, cents int64) error {
@@ -29,8 +28,8 @@ func TestAfterCommitFollowsNestedTransactionsOfGORM(t *testing.T) {
 				}
 				return inbox.AfterCommit(g.Statement.Context, func(context.Context) { cached += cents }) // as in a hook of a model
 			}
-			b.handle(t, func(ctx context.Context, tx *sql.Tx, p payment) error {
-				return gormOn(ctx, db, tx).Transaction(func(g *gorm.DB) error {
+			b.handle(t, inGORM(orm, func(_ context.Context, g *gorm.DB, p payment) error {
+				return g.Transaction(func(g *gorm.DB) error {
 					assert.NoError(t, add(g, p, 1))
 					assert.ErrorIs(t, g.Transaction(func(g *gorm.DB) error {
 						assert.NoError(t, g.Transaction(func(g *gorm.DB) error { return add(g, p, 100) }))
@@ -38,7 +37,7 @@ func TestAfterCommitFollowsNestedTransactionsOfGORM(t *testing.T) {
 					}), errUndo)
 					return g.Transaction(func(g *gorm.DB) error { return add(g, p, 10_000) })
 				})
-			}, maxBatch, payments(20))
+			}), maxBatch, payments(20))
 			require.Equal(t, 20*10_001, b.Int(t, "select sum(balance) from %s.accounts"))
 			require.EqualValues(t, 20*10_001, cached)
 		})

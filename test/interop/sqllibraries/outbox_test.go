@@ -2,18 +2,14 @@ package sqllibraries
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
 	"gorm.io/gorm/logger"
 
-	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -41,26 +37,11 @@ func testGORMEvents(t *testing.T, prepare bool) {
 	}
 
 	require.NoError(t, keepOneUndoOne(t.Context(), db))
-	b.handle(t, func(ctx context.Context, tx *sql.Tx, _ payment) error {
-		return keepOneUndoOne(ctx, gormOn(ctx, db, tx)) // as savepoints
-	}, 100, payments(10))
+	b.handle(t, inGORM(lend(t, db), func(ctx context.Context, g *gorm.DB, _ payment) error {
+		return keepOneUndoOne(ctx, g) // as savepoints
+	}), 100, payments(10))
 
 	require.Equal(t, 11, b.Int(t, "select sum(balance) from %s.accounts"))
 	require.Equal(t, 11, b.Int(t, "select count(*) from %s.outbox"))
 	require.Equal(t, 11, b.Int(t, `select count(distinct id) from %s.outbox where aggregatetype = 'kept' and payload = '\x00ff'`))
-}
-
-// A limit that docs/database-sql.md names: GORM keeps the statement for the next *sql.Tx.
-func TestGORMSessionWithPrepareStmtFailsTheSecondTime(t *testing.T) {
-	t.Parallel()
-	ctx, pool := t.Context(), pgtest.Pool(t, pgtest.URL(t))
-	t.Cleanup(pool.Close)
-	db := openGORM(t, openSQL(t, pool))
-	handle := func(tx pgx.Tx) error {
-		return inbox.WithSQL(ctx, tx, func(tx *sql.Tx) error {
-			return gormOn(ctx, db, tx).Session(&gorm.Session{PrepareStmt: true}).Exec("select 1").Error
-		})
-	}
-	require.NoError(t, pgx.BeginFunc(ctx, pool, handle))
-	require.ErrorContains(t, pgx.BeginFunc(ctx, pool, handle), "statement from different database")
 }
