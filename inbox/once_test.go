@@ -51,10 +51,14 @@ func TestOnceSharesRecordsWithTheRunner(t *testing.T) {
 		require.NoError(t, err)
 		got, err := inbox.OnceSQL(b.ctx, tx, inbox.Delivery{Subscriber: subscriber, ID: c.id, Body: c.body, Schema: b.Schema})
 		require.NoError(t, tx.Rollback()) // releases the claim
-		require.NoError(t, err)
+		var wantErr error
+		if c.want == consumer.Mismatch {
+			wantErr = consumer.ErrMismatch
+		}
+		require.Equal(t, wantErr, err, c)
 		require.Equal(t, c.want, got, c)
 		got, err = b.once(b.ctx, c.id, c.body)
-		require.NoError(t, err)
+		require.Equal(t, wantErr, err, c)
 		require.Equal(t, c.want, got, c)
 	}
 	run("once", "a")

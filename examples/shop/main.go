@@ -59,7 +59,7 @@ func run(ctx context.Context, out io.Writer, cfg config, once bool) error {
 		served := make(chan error, 1)
 		go func() {
 			defer stop()
-			served <- serve(ctx, d.pool, d.cfg, public, admin)
+			served <- serve(ctx, url, d.cfg, public, admin)
 		}()
 		if err = placeOrders(ctx, out, d); err == nil && !once {
 			err = keepServing(ctx, out, d, admin.Addr())

@@ -34,13 +34,12 @@ func TestMain(m *testing.M) {
 func serveAsChild() error {
 	var cfg config
 	configErr := json.Unmarshal([]byte(os.Getenv("SHOP_CONFIG")), &cfg)
-	pool, poolErr := connect(context.Background(), os.Getenv("DATABASE_URL"), cfg.Schema)
 	public, admin, err := listen()
-	if err := errors.Join(configErr, poolErr, err); err != nil {
+	if err := errors.Join(configErr, err); err != nil {
 		return err
 	}
 	child.Ready(public.Addr().String() + " " + admin.Addr().String())
-	return serve(context.Background(), pool, cfg, public, admin)
+	return serve(context.Background(), os.Getenv("DATABASE_URL"), cfg, public, admin)
 }
 
 func startService(t *testing.T, d *demo, cfg config) (_ *child.Process, admin string) {

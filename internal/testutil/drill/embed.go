@@ -54,13 +54,10 @@ func runOnce(ctx context.Context, c workerConfig, fp *failpoint, pool *pgxpool.P
 		}
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			verdict, err := inbox.Once(ctx, tx, inbox.Delivery{Subscriber: subscriber, ID: id, Body: ms[0].Body, Schema: c.Name})
-			switch verdict {
-			case consumer.Processed:
-				return book.Handle(ctx, tx, ms[0])
-			case consumer.Mismatch:
-				return consumer.ErrMismatch
+			if err != nil || verdict == consumer.Duplicate {
+				return err
 			}
-			return err
+			return book.Handle(ctx, tx, ms[0])
 		})
 	})
 }

@@ -24,9 +24,6 @@ func onceAfter(ctx context.Context, pool *pgxpool.Pool, schema, id string, body 
 		if err != nil || verdict == consumer.Duplicate {
 			return err
 		}
-		if verdict == consumer.Mismatch {
-			return consumer.ErrMismatch // a known ID with another body: dead-letter it
-		}
 		return book(ctx, tx, body)
 	})
 }
