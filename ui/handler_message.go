@@ -154,12 +154,18 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 	case action == "retry":
 		err = store.Retry(ctx, m.Subscriber, m.ID)
 	case action == "discard":
+		if err := h.confirmSteps(r, operator.Only(m)); err != nil {
+			return err
+		}
 		err = store.Discard(ctx, m.Subscriber, m.ID, note)
 	case action == "edit" && r.PostForm.Has("body"):
 		edit := failures.Edit{Note: note}
 		edit.Body, err = parseDraft(m.Body, r.PostForm.Get("body"))
 		if err != nil {
 			return badRequest(err)
+		}
+		if err := h.confirmSteps(r, operator.Only(m)); err != nil {
+			return err
 		}
 		err = store.EditAndRetry(ctx, m.Subscriber, m.ID, edit)
 	default:
@@ -173,6 +179,20 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 		next += "&" + retriedQuery(now).Encode()
 	}
 	return redirect(w, next)
+}
+
+// confirmSteps requires the checkbox despite-steps if a message of f has a step that may be in effect, or if that cannot be
+// checked. A retry may have run the step after the form was rendered.
+func (h *Handler) confirmSteps(r *http.Request, f failures.Filter) error {
+	if r.PostForm.Get("despite-steps") == "true" {
+		return nil
+	}
+	warning := operator.StepsWarning(r.Context(), h.store, f)
+	if warning == "" {
+		return nil
+	}
+	return &httpError{http.StatusConflict, "The steps need a confirmation",
+		warning + "\n\nNothing was changed, because " + operator.StepsRisk + ". Reload the page, and confirm the steps."}
 }
 
 func (h *Handler) format(ctx context.Context, m *failures.Message) bodyView {

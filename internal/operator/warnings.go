@@ -24,7 +24,10 @@ func Total(counts []failures.Count, err error) (int64, error) {
 	return n, err
 }
 
-// StepsWarning returns the warning to show before the messages of f are discarded or edited, or "".
+// StepsRisk is why a change needs a confirmation after a [StepsWarning].
+const StepsRisk = "an edit can book an amount that was not charged, and a discard can leave a charge unbooked"
+
+// StepsWarning returns the warning that an operator must confirm before the messages of f are discarded or edited, or "".
 func StepsWarning(ctx context.Context, store *failures.Store, f failures.Filter) string {
 	const consequence = " completed or unfinished steps, such as a charge. Discarding or editing a message does not undo them."
 	f.StepsInEffect = true
