@@ -47,7 +47,8 @@ func TestKafkaKilledWithAGap(t *testing.T) {
 	require.Zero(t, second.ExitCode())
 }
 
-// Crash detection covers messages that may have been delivered before the partition was assigned.
+// Crash detection covers messages that may have been delivered before the partition was assigned. Without
+// checkpoints, that is every message. test/interop/poison has the crash loops of a runner with checkpoints.
 func TestCrashLoopKafka(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -55,7 +56,7 @@ func TestCrashLoopKafka(t *testing.T) {
 	all := ids("m", 200)
 	topic.Send(0, all...)
 	poison := all[100]
-	spec := childSpec{Workers: 3, Poison: poison, CrashLimit: 2}.of(topic)
+	spec := childSpec{Workers: 3, Poison: poison, CrashLimit: 2, NoRewind: true}.of(topic)
 	for range spec.CrashLimit { // the first messages after an assignment count from their first attempt on
 		c := fx.startChild(spec)
 		require.Equal(t, exitPoisoned, c.ExitCode())
