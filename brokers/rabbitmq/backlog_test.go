@@ -1,12 +1,16 @@
 package rabbitmq_test
 
 import (
+	"bytes"
 	"log/slog"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
@@ -67,4 +71,61 @@ func TestPausedSourceStaysSubscribedToAQueueThatExpires(t *testing.T) {
 	p.cut()
 	p.client.sendNumbered(1, "good", true)
 	awaitBacklog(t, p.source, 21, 10)
+}
+
+// election makes the broker count every queue as it does a quorum queue without a leader.
+type election struct {
+	running atomic.Bool
+	counts  atomic.Int32 // that it has replaced
+}
+
+func (e *election) dial(network, address string) (net.Conn, error) {
+	conn, err := net.DialTimeout(network, address, limit)
+	if err != nil {
+		return nil, err
+	}
+	return &electionConn{Conn: conn, election: e}, nil
+}
+
+type electionConn struct {
+	net.Conn
+	election *election
+	frame    bytes.Reader
+}
+
+func (c *electionConn) Read(p []byte) (int, error) {
+	const queueDeclareOk, countBytes = "\x00\x32\x00\x0b", 8
+	if c.frame.Len() == 0 {
+		frame := readFrame(c.Conn)
+		if c.election.running.Load() && frame != nil && frame[0] == methodFrame && bytes.HasPrefix(frame[frameHeader:], []byte(queueDeclareOk)) {
+			clear(frame[len(frame)-1-countBytes : len(frame)-1])
+			c.election.counts.Add(1)
+		}
+		c.frame.Reset(frame)
+	}
+	return c.frame.Read(p)
+}
+
+func TestQueueWithoutALeaderIsReported(t *testing.T) {
+	t.Parallel()
+	c := newClient(t, brokerURL(t), amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum})
+	c.send("a", "b", "c")
+	var e election
+	s := newSource(t, rabbitmq.Config{URL: brokerURL(t), Queue: c.queue, Prefetch: 1, AMQP: amqp.Config{Dial: e.dial}})
+	start(t, s)
+	awaitBacklog(t, s, 2, 1)
+
+	e.running.Store(true)
+	poll.Until(t, "the source has handled a response without a leader", func() bool { return e.counts.Load() >= 2 })
+	ready, _, known := s.Backlog()
+	require.True(t, known)
+	require.EqualValues(t, 2, ready)
+	require.NoError(t, s.Health(), "an ordinary election is no outage")
+
+	require.True(t, rabbitmq.AgeSilence(s, 30*time.Second))
+	require.ErrorIs(t, s.Health(), consumer.ErrOutage)
+	require.ErrorContains(t, s.Health(), "no leader")
+
+	e.running.Store(false)
+	poll.Until(t, "the source is healthy", func() bool { return s.Health() == nil })
 }
