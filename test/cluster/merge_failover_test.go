@@ -40,6 +40,9 @@ func TestMergedQueuesOnACluster(t *testing.T) {
 		syncutil.Sleep(ctx, handlerTime)
 		return nil
 	})
+	if !s.spreads {
+		t.Skip("needs RabbitMQ 4: run make test-versions VERSIONS=rabbitmq-4.2")
+	}
 	for i := range urls {
 		s.startReplica(strings.Join(slices.Concat(urls[i:], urls[:i]), ","), documentedQueues)
 	}

@@ -37,7 +37,8 @@ func (r *result) summary() string {
 // goTest runs the tests in each package's directory, which may belong to a nested module.
 func (r *result) goTest(ctx context.Context, packages []string, pattern string, tags ...string) error {
 	for _, dir := range packages {
-		cmd := exec.CommandContext(ctx, "go", "test", "-json", "-count=1", "-vet=off", "-parallel=6", "-tags", strings.Join(tags, ","), "-run", pattern, ".")
+		cmd := exec.CommandContext(ctx, "go", "test", "-json", "-count=1", "-vet=off", "-parallel=6", "-timeout=30m",
+			"-tags", strings.Join(tags, ","), "-run", pattern, ".")
 		cmd.Dir = dir
 		cmd.Stderr = os.Stderr
 		events, err := cmd.Output()

@@ -44,7 +44,7 @@ func targets() []target {
 		},
 		{
 			name: "rabbitmq-4.2", install: conda("rabbitmq-server=4.2"), start: startRabbitMQ,
-			packages: []string{"brokers/rabbitmq"}, clusterTests: "MergedQueues",
+			packages: []string{"brokers/rabbitmq"}, clusterTests: "RabbitMQ|MergedQueues",
 		},
 		{name: "kafka-3.9", start: startKafka3, packages: []string{"brokers/kafka", "test/interop/kfake"}},
 	}
