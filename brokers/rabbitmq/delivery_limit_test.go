@@ -3,17 +3,21 @@ package rabbitmq_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 func TestRestartsNearTheDeliveryLimit(t *testing.T) {
 	t.Parallel()
 	// For each limit: how many warnings the log has after each run of a worker that settles nothing.
-	for deliveries, warnings := range map[int][]int{-1: {0, 0, 0}, 1: {0, 1}, 6: {0, 0, 0, 1, 2}} {
+	for deliveries, warnings := range map[int][]int{-1: {0, 0, 0}, 1: {0, 1}, 6: {0, 0, 0, 0, 0, 1, 2}} {
 		t.Run(fmt.Sprint(deliveries), func(t *testing.T) {
 			t.Parallel()
 			c := newClient(t, brokerURL(t), nil)
@@ -51,4 +55,39 @@ func TestNoDeliveryLimitOnAnExistingQueue(t *testing.T) {
 	}
 	require.Len(t, warnings, 1)
 	require.Contains(t, warnings[0], "x-delivery-limit")
+}
+
+// No handler returns before its runner stops, and there are more starts than the limit allows.
+//
+// Guarantee: B11.
+func TestRestartsDeleteNoPrefetchedMessage(t *testing.T) {
+	t.Parallel()
+	for name, keys := range map[string]int{"ordered": 7, "unordered": 7, "no keys": 0} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const deliveries = 4
+			l := newLedger(t, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, "x-delivery-limit": int64(deliveries)})
+			l.add(150, keys)
+			config := rabbitmq.Config{URL: brokerURL(t), Queue: l.queue, Declare: &rabbitmq.Topology{Type: amqp.QueueTypeQuorum, DeliveryLimit: deliveries}}
+			settings := func(c *consumer.Config[pgx.Tx]) {
+				c.Unordered = name == "unordered"
+				c.DrainTimeout = time.Millisecond
+			}
+			for run := range deliveries + 2 {
+				runner := l.replica("failing", newSource(t, config), make(chan struct{}), settings)
+				stop := runInBackground(t, runner)
+				if run < deliveries/2 {
+					poll.Until(t, "the runner holds every message", func() bool {
+						streams := runner.Health().Streams
+						return len(streams) == 1 && streams[0].Held == l.sent
+					})
+				} else {
+					poll.Equal(t, "the stored messages", l.sent, func() int { return l.db.Int(t, "select count(*) from %s.failed_messages") })
+				}
+				stop()
+			}
+			runInBackground(t, l.replica("fixed", newSource(t, config), nil, func(c *consumer.Config[pgx.Tx]) { c.Unordered = name == "unordered" }))
+			l.audit()
+		})
+	}
 }
