@@ -33,7 +33,16 @@ func (s *step) traced(kind steptrace.Kind, f keyedFunc) keyedFunc {
 
 func (s *step) describe(kind steptrace.Kind, key string) steptrace.Func {
 	id := steptrace.ID{Scope: s.id.scope, ScopeID: s.id.scopeID, Name: s.id.step}
-	return steptrace.Func{ID: id, Kind: kind, Key: key, WithoutKeys: s.keyLifetime <= 0}
+	return steptrace.Func{
+		ID:              id,
+		Kind:            kind,
+		Key:             key,
+		WithoutKeys:     s.keyLifetime <= 0,
+		HasLookup:       s.lookup != nil,
+		ReplaysRefusals: s.replaysRefusals,
+		ReuseOutcome:    s.reuseOutcome,
+		WithinRetention: s.withinRetention,
+	}
 }
 
 func outcomeOf(err error) steptrace.Outcome {

@@ -223,15 +223,17 @@ var wrong = map[string]wrongHandler{
 		withTenWorkers(orderVersions(anyVersionSQL), 4),
 		[]string{"fault/reordered_across_keys", "version"},
 	},
-	"write inside a step": {
-		handler(ledger, func(e consumertest.Env) handleFunc {
+	"write inside a step": { // package steps cannot see it in an SQL function
+		handler(ledger+`; create function book(text, bigint) returns void language sql
+			as 'update accounts set balance = balance + $2 where id = $1'`, func(e consumertest.Env) handleFunc {
 			store, err := steps.New(e.Pool, steps.Config{})
 			return func(ctx context.Context, tx pgx.Tx, p payment) error {
 				if err != nil {
 					return err
 				}
 				_, err := steps.Do(ctx, store.FromContext(ctx), "charge", func(ctx context.Context, _ string) (bool, error) {
-					return true, book(ctx, tx, p)
+					_, err := tx.Exec(ctx, `select book($1, $2)`, p.Account, p.Cents)
+					return true, err
 				})
 				return err
 			}

@@ -78,7 +78,8 @@ func TestCombinedHandlerPassesConsumertest(t *testing.T) {
 	t.Parallel()
 	var notified atomic.Int32
 	consumertest.Run(t, consumertest.Case{
-		DatabaseURL: pgtest.URL(t), Setup: payoutTables, Messages: consumertest.JSON(10, 5), FailOnStepWarnings: true,
+		DatabaseURL: pgtest.URL(t), Setup: payoutTables, Messages: consumertest.JSON(10, 5), Strict: true,
+		Ignore: []string{"double_click", "false_success"}, // the handler has no order to check, and its provider never fails
 		Worker: func(e consumertest.Env) consumer.Config[pgx.Tx] {
 			store, err := steps.New(e.Pool, steps.Config{})
 			require.NoError(t, err)
@@ -94,7 +95,8 @@ func TestCombinedHandlerPassesIdempotencytest(t *testing.T) {
 	c := payCase
 	c.DatabaseURL = pgtest.URL(t)
 	c.Setup = payoutTables
-	c.FailOnStepWarnings = true
+	c.Strict = true
+	c.Ignore = []string{"changing_event_id", "double_click", "false_success"}
 	c.Handler = func(e idempotencytest.Env) http.Handler {
 		store, err := steps.New(e.Pool, steps.Config{})
 		require.NoError(t, err)

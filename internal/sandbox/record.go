@@ -21,7 +21,7 @@ type Record struct {
 	Operations   []string // the values of operation.ID
 	StrayWrites  []Write  // outside the handlers' transactions
 	StrayEvents  bool     // likewise
-	UsedSteps    bool     // a step of any store has returned a result
+	UsedSteps    bool     // the handler has run a step of any store
 	StepWarnings []StepWarning
 	// OutsideTables are the tables outside the test's schemas that the handlers' transactions have written.
 	OutsideTables []string

@@ -32,9 +32,11 @@ type ID struct{ Scope, ScopeID, Name string }
 // Func describes one run of a function.
 type Func struct {
 	ID
-	Kind        Kind
-	Key         string // that a function of the user gets
-	WithoutKeys bool
+	Kind Kind
+	Key  string // that a function of the user gets
+
+	// These fields describe the options of the step.
+	WithoutKeys, HasLookup, ReplaysRefusals, ReuseOutcome, WithinRetention bool
 }
 
 // Tracer observes the steps of a store. It must be safe for concurrent use.

@@ -96,6 +96,7 @@ func (s shop) send(ctx context.Context, key string) error { return s.post(ctx, k
 func (s shop) sendWithoutKey(ctx context.Context, _ string) error { return s.post(ctx, "") }
 
 func (s shop) doIn(ctx context.Context, scope steps.Scope, f call, options ...steps.Option) error {
+	options = append(options, steps.ReplaysRefusals())
 	_, err := steps.Do(ctx, scope, s.name, func(ctx context.Context, key string) (bool, error) { return true, f(ctx, key) }, options...)
 	return err
 }
