@@ -64,18 +64,23 @@ func (b requestBody) decoded(r *http.Request) *http.Request {
 	return r
 }
 
-// decompressReplay decompresses a stored response whose encoding the retry r does not accept.
-func decompressReplay(r *http.Request, a *Answer) {
+// decompressReplay returns the content of a stored response whose encoding the retry r does not accept, and removes
+// that encoding from its header. Otherwise it returns nil. The content can be a thousand times as large as the body.
+func decompressReplay(r *http.Request, a Answer) io.Reader {
 	if coding := a.Header.Get("Content-Encoding"); coding == "" || acceptsEncoding(r, coding) {
-		return
+		return nil
 	}
-	if content := decompressor(a.Header, a.Body); content != nil {
-		if body, err := io.ReadAll(content); err == nil {
-			a.Body = body
-			a.Header.Del("Content-Encoding")
-			a.Header.Del("Content-Length")
-		}
+	trial := decompressor(a.Header, a.Body)
+	if trial == nil {
+		return nil
 	}
+	if _, err := io.Copy(io.Discard, trial); err != nil { // once the status is sent, a truncated body would look complete
+		return nil
+	}
+	content := decompressor(a.Header, a.Body)
+	a.Header.Del("Content-Encoding")
+	a.Header.Del("Content-Length")
+	return content
 }
 
 func acceptsEncoding(r *http.Request, coding string) (accepted bool) {

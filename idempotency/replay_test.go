@@ -168,6 +168,36 @@ func TestReplayRespectsAcceptEncoding(t *testing.T) {
 	}
 }
 
+// writeMeter discards a body, and records its size and that of the largest write.
+type writeMeter struct {
+	http.ResponseWriter
+	total, largest int
+}
+
+func (w *writeMeter) Write(p []byte) (int, error) {
+	w.total += len(p)
+	w.largest = max(w.largest, len(p))
+	return len(p), nil
+}
+
+func TestReplayIsDecompressedInPieces(t *testing.T) {
+	const size = 8 << 20
+	whole := gzipped(strings.Repeat("0", size), 1)
+	truncated := whole[:len(whole)/2]
+	h := newShop(t).handle(config{}, func(_ pgx.Tx, w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Encoding", "gzip")
+		fmt.Fprint(w, map[string]string{"whole": whole, "truncated": truncated}[r.Header.Get("Idempotency-Key")])
+	})
+	for key, want := range map[string]int{"whole": size, "truncated": len(truncated)} {
+		post(h, "Idempotency-Key", key, "Accept-Encoding", "gzip")
+		w := &writeMeter{ResponseWriter: httptest.NewRecorder()}
+		h.ServeHTTP(w, request("/payments", `{"amount":10}`, "Idempotency-Key", key))
+		require.Equal(t, want, w.total, key)
+		require.Less(t, w.largest, 1<<20, key)
+		require.Equal(t, key == "truncated", w.Header().Get("Content-Encoding") == "gzip", key)
+	}
+}
+
 // bodyDetector stands for compressing middleware, which takes any Write for the start of a body.
 type bodyDetector struct{ http.ResponseWriter }
 

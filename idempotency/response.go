@@ -1,6 +1,7 @@
 package idempotency
 
 import (
+	"io"
 	"net/http"
 	"reflect"
 	"strings"
@@ -17,6 +18,18 @@ func send(w http.ResponseWriter, a Answer) {
 	if len(a.Body) > 0 { // compressing middleware turns an empty write into a body
 		_, _ = w.Write(a.Body) // if the write fails, the client retries
 	}
+}
+
+// sendReplay sends a stored response in an encoding that r accepts.
+func sendReplay(w http.ResponseWriter, r *http.Request, a Answer) {
+	content := decompressReplay(r, a)
+	if content == nil {
+		send(w, a)
+		return
+	}
+	a.Body = nil
+	send(w, a)
+	_, _ = io.Copy(w, content) // if the write fails, the client retries
 }
 
 // writerState is the status and the size of the body that a framework's writer holds.
