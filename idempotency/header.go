@@ -2,22 +2,16 @@ package idempotency
 
 import (
 	"net/http"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/ackafter/ackafter/internal/credential"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 )
 
-var (
-	// credentialName matches the lower-case names that Config.Headers describes.
-	credentialName = regexp.MustCompile(`-auth$|authorization|authentication|cookie|credential|token|secret|` +
-		`password|session|jwt|[cx]srf|(api|access)[-_]?key`)
-
-	// transportHeaders describe one transmission of a response.
-	transportHeaders = []string{"connection", "date", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}
-)
+// transportHeaders describe one transmission of a response.
+var transportHeaders = []string{"connection", "date", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}
 
 func containsFold(names []string, name string) bool {
 	return slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, name) })
@@ -31,7 +25,7 @@ func isStorable(cfg *Config, name string) bool {
 	case containsFold(cfg.Headers, name), strings.HasPrefix(name, "access-control-"):
 		return true
 	}
-	return !slices.Contains(transportHeaders, name) && !credentialName.MatchString(name)
+	return !slices.Contains(transportHeaders, name) && !credential.InResponse(name)
 }
 
 // storedHeader returns the headers of a that a replay gets.
