@@ -38,6 +38,12 @@ type Row struct {
 
 func (r Row) isScheduled() bool { return r.NotBefore != "" }
 
+// size estimates the bytes of r in a statement.
+func (r *Row) size() int {
+	const names = 200 // of its fields in JSON
+	return names + len(r.ID) + len(r.Topic) + len(r.Key) + len(r.Type) + len(r.Body) + len(r.Trace) + len(r.HeaderKeys) + len(r.HeaderValues)
+}
+
 // Lane returns the ordering key for a topic and key. It is stored, so the hash must not change.
 func Lane(topic, key string) int64 {
 	sum := hash(topic, key, 0)
