@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
@@ -19,6 +20,7 @@ func TestEventsKeepTheirOrder(t *testing.T) {
 	runOnBothBrokers(t, "killed while publishing", killedWhilePublishing)
 	runOnBothBrokers(t, "two replicas", twoPublishers)
 	runOnBothBrokers(t, "failed event", failedEvent)
+	runOnBothBrokers(t, "rejected event", rejectedEvent)
 	runOnBothBrokers(t, "LockKeys", lockedKeys)
 }
 
@@ -87,6 +89,24 @@ func failedEvent(t *testing.T, f *fixture) {
 	f.awaitEmpty("outbox")
 	f.finishRetries()
 	require.Equal(t, payments, f.received(missing))
+}
+
+// The broker rejects an event for the size of a header. The next one waits until an operator has removed that header.
+func rejectedEvent(t *testing.T, f *fixture) {
+	limited := f.broker.sibling()
+	limited.create()
+	large := eventFor(limited.name(), "alice sent a file")
+	large.Headers = consumer.Headers{{Key: "file", Value: make([]byte, 256<<10)}}
+	f.writeEvent(large)
+	f.write(limited, "alice left")
+	f.start("publishing")
+	f.awaitEmpty("outbox")
+	f.retryUntil("a retry fails", func() bool { return f.db.Int(t, "select coalesce(max(attempts), 0) from %s.failed_messages") > 1 })
+	require.Empty(t, f.received(limited))
+
+	f.db.MustExec(t, "update %s.failed_messages set header_keys = '{}', header_values = '{}'")
+	f.finishRetries()
+	require.Equal(t, []string{"alice sent a file", "alice left"}, f.received(limited))
 }
 
 // Two writers share no row. With LockKeys, the second cannot commit before the first.

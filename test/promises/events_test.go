@@ -160,7 +160,7 @@ func killedAfterPublishing(t *testing.T, f *fixture) {
 	require.Equal(t, []string{"alice paid"}, f.received(f.broker), "every copy has the same ID")
 }
 
-// One event is too large for the broker, and another has no topic yet. Both are set aside, and the rest are published.
+// One event is too large for the broker, and another has no topic yet. Both are set aside, and other keys are published.
 func cannotBePublished(t *testing.T, f *fixture) {
 	missing := f.broker.sibling()
 	early := eventFor(missing.name(), "bob paid")
@@ -172,12 +172,12 @@ func cannotBePublished(t *testing.T, f *fixture) {
 	large.Headers = consumer.Headers{{Key: "file", Value: bytes.Repeat([]byte("x"), 256<<10)}}
 	f.write(limited, "alice paid")
 	f.writeEvent(large)
-	f.write(limited, "alice left")
+	f.write(limited, "carol paid")
 	f.start("publishing")
 	f.awaitEmpty("outbox")
 	require.Len(t, f.setAside(), 2)
-	require.True(t, f.awaitSetAside("alice sent a file").Permanent)
-	require.Equal(t, []string{"alice paid", "alice left"}, f.received(limited))
+	f.awaitSetAside("alice sent a file")
+	require.ElementsMatch(t, []string{"alice paid", "carol paid"}, f.received(limited))
 
 	missing.create()
 	f.retryUntil("the retry succeeds", func() bool { return len(f.setAside()) < 2 })
