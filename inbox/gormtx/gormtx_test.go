@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -201,7 +202,7 @@ func TestTimestampIsReadAsOnTheOwnHandle(t *testing.T) {
 func TestNewRejectsAnotherTimeZone(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, gorm.Config{})
-	other := pgtest.Pool(t, f.url+"&timezone=America/Lima")
+	other := pgtest.Pool(t, strings.Replace(f.url, "Asia/Shanghai", "America/Lima", 1))
 	t.Cleanup(other.Close)
 	_, err := gormtx.New(t.Context(), f.own, other)
 	require.ErrorContains(t, err, "add TimeZone=Asia/Shanghai")

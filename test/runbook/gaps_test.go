@@ -127,7 +127,9 @@ func (o *operator) runAnotherService([]string) {
 }
 
 func (o *operator) runUnderAnotherName([]string) {
+	o.run("ackafter retire billing")
 	o.runUntilCaughtUp(o.consumeGroup("invoicing", writeInvoice))
+	o.run("ackafter retire invoicing")
 }
 
 // runOldWorker does what a program without the inbox does: it writes the invoices, and commits the offset.
