@@ -9,7 +9,11 @@ import (
 )
 
 func (h *Handler) confirmCancel(w http.ResponseWriter, r *http.Request) error {
-	return h.render(w, r, page{Template: "cancel", Title: "Cancel an event", Tab: "Outbox"})
+	timers, err := operator.ReadTimers(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"))
+	if err != nil {
+		return err
+	}
+	return h.render(w, r, page{Template: "cancel", Title: "Cancel an event", Tab: "Outbox", Data: timers})
 }
 
 func (h *Handler) cancel(w http.ResponseWriter, r *http.Request) error {
@@ -20,8 +24,5 @@ func (h *Handler) cancel(w http.ResponseWriter, r *http.Request) error {
 	if err := operator.CancelEvent(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"), h.actor(r), note); err != nil {
 		return err
 	}
-	if search := r.URL.Query().Get("q"); search != "" {
-		return redirect(w, link("trace", nil, "q", search, "canceled", "1"))
-	}
-	return redirect(w, "outbox?canceled")
+	return redirect(w, withParameter(backOr(r, "outbox"), "canceled", "1"))
 }

@@ -30,7 +30,7 @@ insert into %s.outbox (shard, id, aggregatetype, aggregateid, type) values (0, '
 	result := s.get(200, s.cancel(form))
 	require.Contains(t, result, "The event is canceled")
 	require.Contains(t, result, `Timeline of <span class="code">order-300<`)
-	require.NotContains(t, s.get(200, "find?id=order-300"), "expire/300")
+	require.NotContains(t, s.get(200, "find?id=order-300"), "Cancel…")
 	require.Equal(t, 299, s.Int(t, "select count(*) from %s.outbox_scheduled"))
 }
 
@@ -50,7 +50,7 @@ func TestTimerOfALargeOperationIsCanceledFromTheSearch(t *testing.T) {
 
 	result := s.get(200, s.cancel(s.get(200, find(found, `href="([^"]*)">Cancel…`))))
 	require.Contains(t, result, "invoice-299")
-	require.NotContains(t, result, "remind-299")
+	require.NotContains(t, result, "Cancel…")
 	require.Equal(t, 299, s.Int(t, "select count(*) from %s.outbox_scheduled"))
 }
 
@@ -60,14 +60,30 @@ func TestCancelingATimerReturnsToWhereItWasFound(t *testing.T) {
 	s.MustExec(t, `insert into %s.outbox_scheduled (not_before, shard, id, aggregatetype, aggregateid, type)
 values ('2100-01-01Z', 0, 'listed', 't', '', ''), ('2100-01-01Z', 0, 'searched', 't', '`+address+`', '')`)
 
-	require.Equal(t, "outbox?canceled", s.cancel(s.get(200, "cancel?id=listed")))
+	require.Equal(t, "outbox?canceled=1", s.cancel(s.get(200, "cancel?id=listed")))
 
 	found := s.get(200, "find?id="+url.QueryEscape(address))
 	next := s.cancel(s.get(200, find(found, `href="([^"]*)">Cancel…`)))
-	require.Equal(t, "trace?canceled=1&q="+url.QueryEscape(address), next, "the search is never the target itself")
+	require.Equal(t, "trace?q="+url.QueryEscape(address)+"&canceled=1", next, "the search is never the target itself")
 	emptySearch := s.get(200, next)
 	require.Contains(t, emptySearch, "The event is canceled")
 	require.NotContains(t, emptySearch, "Nothing was found")
+}
+
+func TestCanceledTimerIsDescribedBeforeAndFoundAfterwards(t *testing.T) {
+	s := openSite(t)
+	s.MustExec(t, `insert into %s.outbox_scheduled (not_before, shard, id, destination, aggregatetype, aggregateid, type)
+select '2100-01-01Z', 0, 'remind-1', destination, 'reminders', 'order-1', '' from unnest('{mail,sms}'::text[]) destination`)
+	form := s.get(200, "cancel?id=remind-1")
+	for _, fact := range []string{"<b>2</b>", "order-1", "mail", "sms", "2100-01-01 00:00:00 UTC"} {
+		require.Contains(t, form, fact)
+	}
+	s.cancel(form)
+	for _, query := range []string{"remind-1", "order-1"} {
+		require.Regexp(t, `(?s)Canceled timers.*by on-call.*paid`, s.get(200, "find?id="+query))
+	}
+	s.get(404, "find?id=order")
+	require.Contains(t, s.get(200, "cancel?id=remind-1"), "No scheduled event has this ID")
 }
 
 // cancel submits the form of a confirmation page, and returns the address of the next page.

@@ -30,7 +30,7 @@ func (h *Handler) find(w http.ResponseWriter, r *http.Request) error {
 	var warnings []string
 	if len(found) == 0 { // not a message ID, but perhaps a key or an operation ID
 		trace, traceErr := operator.ReadMatches(r.Context(), h.pool, h.cfg.Schema, id, 1)
-		if traceErr == nil && len(trace.Operations) > 0 {
+		if traceErr == nil && !trace.IsEmpty() {
 			return h.renderTrace(w, r, id, trace)
 		}
 		err = cmp.Or(err, traceErr)
@@ -65,6 +65,8 @@ type messageView struct {
 	Body, Original bodyView
 	Draft          *draft
 	StepsWarning   string
+	OpenSteps      []operator.OpenStep
+	Uncertain      bool // only the resolution of an open step lets the message continue
 	Place          operator.Place
 	Outcome        *outcome // nil unless the page follows a retry
 }
@@ -93,6 +95,8 @@ func (h *Handler) message(w http.ResponseWriter, r *http.Request) error {
 		data.StepsWarning = operator.StepsWarning(r.Context(), h.store, operator.Only(m))
 	}
 	if record.State == failures.StateSetAside {
+		data.OpenSteps = operator.OpenStepsOf(record)
+		data.Uncertain = len(data.OpenSteps) > 0 && record.Message.ForGood()
 		data.Place, err = operator.PlaceOf(r.Context(), h.pool, h.cfg.Schema, record.Message)
 		if err != nil {
 			return err
@@ -174,7 +178,7 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	next := link("message", nil, "subscriber", m.Subscriber, "id", m.ID, "done", action)
+	next := link("message", nil, "subscriber", m.Subscriber, "id", m.ID, "done", action, backParameter, cameFrom(r))
 	if action != "discard" {
 		next += "&" + retriedQuery(now).Encode()
 	}

@@ -57,7 +57,7 @@ func (h *Handler) overview(w http.ResponseWriter, r *http.Request, f failures.Fi
 		return err
 	}
 	o.Chart = failureChart(ranges[i], buckets, f.Subscriber)
-	o.Activity, err = h.activity(ctx, f.Subscriber, r.URL.Query().Get("activity"))
+	o.Activity, err = h.activity(ctx, s, f.Subscriber, r.URL.Query().Get("activity"))
 	if err != nil {
 		return err
 	}
@@ -82,19 +82,19 @@ func sortByUrgency(subscribers []*status.Subscriber) {
 
 // activity returns the charts of the chosen period. Without a choice, that is the last hour, or the last day
 // if that hour was quiet.
-func (h *Handler) activity(ctx context.Context, subscriber, chosen string) (*activityCharts, error) {
+func (h *Handler) activity(ctx context.Context, s *status.Status, subscriber, chosen string) (*activityCharts, error) {
 	ranges := chartRanges()
 	lastHour, lastDay := ranges[0], ranges[1]
 	period := lastHour
 	if chosen == lastDay.Name {
 		period = lastDay
 	}
-	activity, err := status.ReadActivity(ctx, h.pool, h.cfg.Schema, subscriber, period.width, period.bars)
+	activity, err := s.ReadActivity(ctx, h.pool, h.cfg.Schema, subscriber, period.width, period.bars)
 	switch {
 	case err != nil || activity == nil:
 		return nil, err
 	case chosen == "" && isQuiet(activity.Intervals):
-		return h.activity(ctx, subscriber, lastDay.Name)
+		return h.activity(ctx, s, subscriber, lastDay.Name)
 	}
 	return newActivityCharts(period, activity), nil
 }

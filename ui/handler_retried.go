@@ -24,7 +24,7 @@ const maxLocationBytes = 3500
 
 // retriedLink returns the page that shows the outcomes of messages that were retried at the given time.
 // It returns "" if there are none, or too many for a page or a redirect.
-func retriedLink(messages []failures.Match, at time.Time) string {
+func retriedLink(messages []failures.Match, at time.Time, back string) string {
 	if len(messages) == 0 || len(messages) > pageSize {
 		return ""
 	}
@@ -32,7 +32,7 @@ func retriedLink(messages []failures.Match, at time.Time) string {
 	for _, m := range messages {
 		query.Add("row", rowValue(m.Subscriber, m.ID))
 	}
-	if location := "retried?" + query.Encode(); len(location) <= maxLocationBytes {
+	if location := withParameter("retried?"+query.Encode(), backParameter, back); len(location) <= maxLocationBytes {
 		return location
 	}
 	return ""

@@ -19,6 +19,7 @@ func TestChangeOfAMessageWithStepsNeedsAConfirmation(t *testing.T) {
 			s := openSite(t)
 			s.fail("m1", "old")
 			s.AddPending("m1")
+			s.MustExec(t, "update %s.steps set state = 'done', result = '1', finished_at = now()")
 			require.Contains(t, s.get(200, c.page), `name="despite-steps" value="true" required`)
 			require.Contains(t, s.post(409, c.page, "old", c.form), "confirm the steps")
 			require.Zero(t, s.Int(t, changed))

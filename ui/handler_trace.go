@@ -27,7 +27,7 @@ func (h *Handler) renderTrace(w http.ResponseWriter, r *http.Request, query stri
 			None string
 		}{found, operator.NotTraced},
 	}
-	if len(found.Operations) == 0 && !r.URL.Query().Has("canceled") { // the canceled event may have been the only result
+	if found.IsEmpty() && !r.URL.Query().Has("canceled") { // the role may be unable to read the cancellation
 		p.Status = http.StatusNotFound
 	}
 	return h.render(w, r, p)

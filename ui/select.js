@@ -25,5 +25,5 @@ rows.forEach((row, i) => row.addEventListener("click", (event) => {
 	anchor = i;
 }));
 all.addEventListener("change", () => select(rows, all.checked));
-addEventListener("pageshow", showSelection); // the browser restores the checkboxes after "Back"
+addEventListener("pageshow", showSelection); // "Back" can return to a cached page
 document.getElementById("select-tools").hidden = false;

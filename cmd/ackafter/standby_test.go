@@ -42,7 +42,7 @@ func TestChangeFailsIfStandbyLacksIt(t *testing.T) {
 
 	for _, end := range []string{"pg_cancel_backend", "pg_terminate_backend"} {
 		s.SetAside("billing", operatortest.Payment(end, "{}"), consumer.ReasonPermanent, "no account")
-		for _, line := range []string{"retry --yes", "retry " + end, "edit --file - " + end, "discard --note why " + end} {
+		for _, line := range []string{"retry --yes --before 0s", "retry " + end, "edit --file - " + end, "discard --note why " + end} {
 			assert.Contains(t, interrupt(end, "failures "+line), "the change is not confirmed", line)
 		}
 	}

@@ -40,8 +40,16 @@ func TestUIAccessControl(t *testing.T) {
 	require.False(t, isLoopback(":8484"))
 	require.Equal(t, 403, status(s.serve("--read-only")))
 	r := s.serve("")
-	r.Host = "other.test"
-	require.Equal(t, 403, status(r))
+	printed := r.URL.Path
+	require.NotEqual(t, printed, s.serve("").URL.Path, "each start has its own secret")
+	for _, r.URL.Path = range []string{"/retry-all", "/" + strings.Repeat("A", 26) + "/retry-all", printed[:10] + "/retry-all"} {
+		require.Equal(t, 403, status(r))
+	}
+	require.Zero(t, s.Due())
+	r.URL.Path = printed
+	require.Equal(t, 303, status(r))
+	require.Equal(t, 1, s.Due())
+	s.MustExec(t, "update %s.failed_messages set next_attempt_at = null")
 
 	s.env[passwordVariable] = "right"
 	r = s.serve("")

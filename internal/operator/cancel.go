@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/outbox"
@@ -25,6 +27,55 @@ values (coalesce(nullif($1::text, ''), current_user::text), $2::text, $3::text, 
 	return err
 }
 
+// maxTimers limits the events that a [Timers] describes.
+const maxTimers = 10
+
+// Timers are the scheduled events with one ID.
+type Timers struct {
+	Count int
+	First []Timer // those that are due first
+}
+
+// Timer is a scheduled event.
+type Timer struct {
+	Destination, Topic, Key string
+	Due                     time.Time
+}
+
+// ReadTimers returns the events that [CancelEvent] would delete.
+func ReadTimers(ctx context.Context, pool *pgxpool.Pool, schema, id string) (timers Timers, err error) {
+	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) (err error) {
+		timers, err = readTimers(ctx, tx, schema, id)
+		return err
+	})
+	return timers, err
+}
+
+func readTimers(ctx context.Context, tx pgx.Tx, schema, id string) (timers Timers, err error) {
+	rows, _ := tx.Query(ctx, `select destination, aggregatetype, coalesce(aggregateid, ''), not_before, count(*) over ()
+from `+pgx.Identifier{schema, "outbox_scheduled"}.Sanitize()+` where id = $1::text order by not_before limit $2::int`,
+		pgx.QueryExecModeDescribeExec, pgtext.Sanitize(id), maxTimers)
+	var t Timer
+	_, err = pgx.ForEachRow(rows, []any{&t.Destination, &t.Topic, &t.Key, &t.Due, &timers.Count}, func() error {
+		timers.First = append(timers.First, t)
+		return nil
+	})
+	return timers, pgtx.WithRemedy(err, schema, pgtx.Grants{"outbox_scheduled": "select"})
+}
+
+// The note of a cancellation has these terms, by which a search finds it.
+func eventTerm(id string) string { return fmt.Sprintf("scheduled event %q", id) }
+func keyTerm(key string) string  { return fmt.Sprintf("key %q", key) }
+
+// cancellationNote describes the canceled events, because nothing else remains of them.
+func cancellationNote(id string, timers Timers, reason string) string {
+	note := eventTerm(id) + ": " + plaintext.Short(reason, 1000)
+	for _, t := range timers.First {
+		note += fmt.Sprintf("; %s, destination %q, due %s", keyTerm(t.Key), t.Destination, Time(t.Due))
+	}
+	return plaintext.Short(note, 4000)
+}
+
 // CancelEvent deletes the scheduled events with this ID, and records that in the history. An empty actor
 // means the database role. If the ID is invalid, the error wraps outbox.ErrInvalid.
 func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, actor, note string) error {
@@ -32,6 +83,10 @@ func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, actor, not
 		return err
 	}
 	return pgtx.Durably(ctx, pool, func(tx pgx.Tx) error {
+		timers, err := readTimers(ctx, tx, schema, id)
+		if err != nil {
+			return err
+		}
 		canceled, err := outbox.Writer{Schema: schema}.Cancel(ctx, tx, id)
 		if err != nil {
 			return err
@@ -39,8 +94,7 @@ func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, actor, not
 		if !canceled {
 			return fmt.Errorf("event %.100q: %w", id, ErrNotScheduled)
 		}
-		note := plaintext.Short(fmt.Sprintf("scheduled event %q: %s", id, note), 2000)
-		err = Record(ctx, tx, schema, actor, "cancel", outbox.Subscriber, note)
+		err = Record(ctx, tx, schema, actor, "cancel", outbox.Subscriber, cancellationNote(id, timers, note))
 		return pgtx.WithRemedy(err, schema, pgtx.HistoryGrants)
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -74,6 +75,9 @@ func SubscriberWarning(ctx context.Context, pool *pgxpool.Pool, schema, name str
 		return err
 	})
 	if err != nil || slices.Contains(known, name) {
+		return ""
+	}
+	if s, err := status.Read(ctx, pool, schema); err != nil || s.Find(name) != nil { // a destination or a new consumer has no records
 		return ""
 	}
 	return fmt.Sprintf("Unknown subscriber %.100q. The known subscribers include %q.", name, known[:min(len(known), 30)])

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -58,6 +59,14 @@ func request(method, target, form, want string) task {
 		require.Less(t, w.Code, http.StatusBadRequest, "%s", w.Body)
 		return w.Header().Get("Location") + w.Body.String()
 	}}
+}
+
+// endPause submits the form that resumes the subscriber billing.
+func endPause(t *testing.T, db *database) string {
+	form := get("/resume?subscriber=billing", "").run(t, db)
+	revision := regexp.MustCompile(`name="revision" value="(\w+)"`).FindStringSubmatch(form)
+	require.NotNil(t, revision)
+	return post("/end-pause?subscriber=billing", "revision="+revision[1], "").run(t, db)
 }
 
 func gauge(name, sql, table string) task {

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func startBrowser(t *testing.T) *rod.Browser {
+func startBrowser(t *testing.T, options ...func(*launcher.Launcher)) *rod.Browser {
 	onPath, _ := launcher.LookPath()
 	program := cmp.Or(os.Getenv("CHROMIUM"), onPath)
 	if program == "" {
@@ -38,6 +38,9 @@ func startBrowser(t *testing.T) *rod.Browser {
 	l := launcher.New().Bin(program).Leakless(false).NoSandbox(os.Geteuid() == 0).
 		Set("hide-scrollbars").Set("disable-gpu").Set("disable-quic").Set("disable-component-update").Set("no-proxy-server").
 		Set("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
+	for _, configure := range options {
+		configure(l)
+	}
 	address, err := l.Launch()
 	require.NoError(t, err)
 	t.Cleanup(func() { l.Kill(); l.Cleanup() })
@@ -55,11 +58,15 @@ type tab struct {
 	server *httptest.Server
 }
 
-func newTab(t *testing.T, page *rod.Page) *tab {
+func newTab(t *testing.T, page *rod.Page, middleware ...func(http.Handler) http.Handler) *tab {
 	fixture := operatortest.New(t, pgtest.New(t))
 	handler, err := ui.New(fixture.Pool, ui.Config{Schema: fixture.Schema, Actor: func(*http.Request) string { return "on-call" }})
 	require.NoError(t, err)
-	server := httptest.NewServer(http.StripPrefix("/admin/inbox", handler))
+	mounted := http.StripPrefix("/admin/inbox", handler)
+	for _, wrap := range middleware {
+		mounted = wrap(mounted)
+	}
+	server := httptest.NewServer(mounted)
 	t.Cleanup(server.Close)
 	page = page.Timeout(3 * time.Minute).WithPanic(func(err any) { require.FailNow(t, "browser", "%v", err) })
 	return &tab{Page: page, Fixture: fixture, t: t, home: server.URL + "/admin/inbox", server: server}

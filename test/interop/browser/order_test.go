@@ -39,6 +39,7 @@ func discardAndRestore(t *testing.T, b *tab) {
 	b.follow("Discard 40")
 	b.requireText("[role=status]", "Discarded: 40")
 
+	b.follow("Failed messages")
 	b.follow("status 401")
 	for _, box := range b.MustElements("[name=row]")[:2] {
 		box.MustClick()

@@ -32,6 +32,18 @@ func TestInChromium(t *testing.T) {
 	t.Run("a failed message's key leads to its timer", func(t *testing.T) { cancelTimer(t, newTab(t, page), "desktop") })
 	t.Run("a copied error is found and retried by keyboard", func(t *testing.T) { retryByKeyboard(t, newTab(t, page), "desktop") })
 	t.Run("long values leave room for the error", func(t *testing.T) { longValues(t, newTab(t, page), "desktop", 160) })
+	t.Run("an error page keeps the selection and the filter", func(t *testing.T) { errorKeepsTheChoice(t, newTab(t, page)) })
+	t.Run("a selection ends with its page", func(t *testing.T) { nextPage(t, newTab(t, page)) })
+	t.Run("a mismatch stays marked after a failed retry", func(t *testing.T) { mismatchStaysMarked(t, newTab(t, page)) })
+	t.Run("a form changes only the pause that it has shown", func(t *testing.T) { pauses(t, newTab(t, page)) })
+	t.Run("a double click sends one request", func(t *testing.T) {
+		var link slowLink
+		doubleClicks(t, newTab(t, page, link.wrap), &link, 1)
+	})
+	t.Run("without the script, the second click gets the first's result", func(t *testing.T) {
+		var link slowLink
+		doubleClicks(t, newTab(t, page, link.wrap, withoutScript), &link, 2)
+	})
 	page.MustSetViewport(390, 800, 1, false)
 	t.Run("the same works in a narrow window", func(t *testing.T) { retryByKeyboard(t, newTab(t, page), "phone") })
 	t.Run("a timer is canceled on a phone", func(t *testing.T) { cancelTimer(t, newTab(t, page), "phone") })
@@ -85,6 +97,8 @@ func markup(t *testing.T, b *tab) {
 	requireInert()
 	b.lookUp(operatortest.Markup)
 	requireInert()
+	b.MustExec(t, "update %s.steps set state = 'refused', error = 'declined', finished_at = now()")
+	b.lookUp(operatortest.Markup)
 	require.Equal(t, operatortest.Markup, b.MustElement("textarea").MustProperty("value").Str())
 	b.MustElement("#discard summary").MustClick()
 	b.MustElement("#discard [name=note]").MustInput(operatortest.Markup)
