@@ -163,15 +163,7 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 		}
 		err = store.Discard(ctx, m.Subscriber, m.ID, note)
 	case action == "edit" && r.PostForm.Has("body"):
-		edit := failures.Edit{Note: note}
-		edit.Body, err = parseDraft(m.Body, r.PostForm.Get("body"))
-		if err != nil {
-			return badRequest(err)
-		}
-		if err := h.confirmSteps(r, operator.Only(m)); err != nil {
-			return err
-		}
-		err = store.EditAndRetry(ctx, m.Subscriber, m.ID, edit)
+		err = h.edit(r, store, m, note)
 	default:
 		return badRequest(errors.New("the action must be retry, discard, or edit with a body"))
 	}
@@ -183,6 +175,17 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 		next += "&" + retriedQuery(now).Encode()
 	}
 	return redirect(w, next)
+}
+
+func (h *Handler) edit(r *http.Request, store *failures.Store, m *failures.Message, note string) error {
+	body, err := parseDraft(m.Body, r.PostForm.Get("body"))
+	if err != nil {
+		return badRequest(err)
+	}
+	if err := h.confirmSteps(r, operator.Only(m)); err != nil {
+		return err
+	}
+	return store.EditAndRetry(r.Context(), m.Subscriber, m.ID, failures.Edit{Body: body, Note: note})
 }
 
 // confirmSteps requires the checkbox despite-steps if a message of f has a step that may be in effect, or if that cannot be

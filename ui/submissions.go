@@ -42,12 +42,7 @@ func (s *submissions) once(w http.ResponseWriter, r *http.Request, actor string,
 	for {
 		first, isNew := s.begin(key)
 		if isNew {
-			defer func() { s.end(key, first, w.Header().Get("Location")) }()
-			// The browser cancels this request at the second click.
-			deadline, _ := r.Context().Deadline() // serve has set one
-			ctx, cancel := context.WithDeadline(context.WithoutCancel(r.Context()), deadline)
-			defer cancel()
-			return change(w, r.WithContext(ctx))
+			return s.run(w, r, key, first, change)
 		}
 		select {
 		case <-first.done:
@@ -58,6 +53,15 @@ func (s *submissions) once(w http.ResponseWriter, r *http.Request, actor string,
 			return redirect(w, first.location)
 		}
 	}
+}
+
+// run makes the change of a new submission. It finishes although the browser cancels the request at the second click.
+func (s *submissions) run(w http.ResponseWriter, r *http.Request, key submissionKey, first *submission, change handlerFunc) error {
+	defer func() { s.end(key, first, w.Header().Get("Location")) }()
+	deadline, _ := r.Context().Deadline() // serve has set one
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(r.Context()), deadline)
+	defer cancel()
+	return change(w, r.WithContext(ctx))
 }
 
 // begin returns the submission with the given key, which it adds if there is none.
