@@ -25,7 +25,9 @@ type shardStream struct {
 	originals map[*Message]splitMessage
 }
 
-func (s *shardStream) Name() string { return s.split.source.Name() + " (shard " + s.shard + ")" }
+func (s *shardStream) Name() string { return s.split.source.Name() + shardSuffix(s.shard) }
+
+func shardSuffix(shard string) string { return " (shard " + shard + ")" }
 
 func (s *shardStream) Next(ctx context.Context, limit int) ([]*Message, error) {
 	return syncutil.Next(ctx, s.stopping, s.backlog.notEmpty, func() []*Message { return s.take(limit) })

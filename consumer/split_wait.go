@@ -8,19 +8,6 @@ import (
 	"github.com/ackafter/ackafter/internal/sourcelink"
 )
 
-// setWaitReporter records how to ask the runner of shard why it waits. Nil means that it has none.
-func (s *Splitter) setWaitReporter(shard string, r sourcelink.WaitReporter) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.reporters[shard] = r
-}
-
-func (s *Splitter) waitReporter(shard string) sourcelink.WaitReporter {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.reporters[shard]
-}
-
 // wait combines the waits of the shards that have messages. The result is partial, because the
 // source must deliver to the other shards for as long as it safely can.
 func (s *Splitter) wait() *sourcelink.Wait {
@@ -53,9 +40,9 @@ func (s *Splitter) wait() *sourcelink.Wait {
 }
 
 func (s *Splitter) shardWait(shard string) *sourcelink.Wait {
-	report := s.waitReporter(shard)
+	report := s.link(shard).wait
 	if report == nil {
-		over := func() bool { return s.waitReporter(shard) != nil }
+		over := func() bool { return s.link(shard).wait != nil }
 		return &sourcelink.Wait{Reason: fmt.Sprintf("shard %q has no running runner", shard), Partial: true, Over: over}
 	}
 	w := report()

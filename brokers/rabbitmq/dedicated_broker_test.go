@@ -26,15 +26,17 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
-// definitions has one user who may do everything, and one who may do nothing.
+// definitions has one user who may do everything, one who may only read, and one who may do nothing.
 const definitions = `{
 	"users": [
 		{"name": "guest", "password": "guest", "tags": "administrator"},
+		{"name": "reader", "password": "reader", "tags": ""},
 		{"name": "powerless", "password": "powerless", "tags": ""}
 	],
 	"vhosts": [{"name": "/"}],
 	"permissions": [
 		{"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"},
+		{"user": "reader", "vhost": "/", "configure": "", "write": "", "read": ".*"},
 		{"user": "powerless", "vhost": "/", "configure": "", "write": "", "read": ""}
 	]
 }`
@@ -47,6 +49,7 @@ func TestPrivateBroker(t *testing.T) {
 	t.Parallel()
 	b := newPrivateBroker(t)
 	t.Run("permissions", b.testPermissions)
+	t.Run("turns without permission", b.testTurnsWithoutPermission)
 	t.Run("TLS", b.testTLS)
 	t.Run("restart", func(t *testing.T) { b.testRestart(t, b.server.Stop, true) })
 	// A broker that is killed may forget a queue that was declared shortly
@@ -129,6 +132,22 @@ func (b *privateBroker) testPermissions(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), `the user "powerless" may not use the queue`) {
 		t.Errorf("Run: %v", err)
 	}
+}
+
+func (b *privateBroker) testTurnsWithoutPermission(t *testing.T) {
+	l := newLedgerAt(t, b.server.URL(), nil)
+	u := at(t, b.server.URL(), func(u *url.URL) { u.User = url.UserPassword("reader", "reader") })
+	var log logBuffer
+	config := rabbitmq.Config{URL: u, Queue: l.queue, Logger: log.logger()}
+	l.add(10, 5)
+	stop := runInBackground(t, l.replica("old", newSource(t, config), nil))
+	l.awaitEffects()
+	log.await(t, "cannot declare the queue that keeps replicas")
+	runInBackground(t, l.replica("new", newSource(t, config), nil))
+	log.await(t, standingBy)
+	stop()
+	l.add(10, 5)
+	l.audit()
 }
 
 func (b *privateBroker) testTLS(t *testing.T) {

@@ -97,6 +97,15 @@ func (s *healthTracker) recordSuccess() {
 	s.series = brokerlog.Series{}
 }
 
+// recordStandby records and logs that the source is connected, and waits for its turn.
+func (s *healthTracker) recordStandby() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cause = nil
+	s.series = brokerlog.Series{}
+	s.log.Info("standing by while another worker may have the queue, to keep the order of its keys; if order does not matter, set Unordered")
+}
+
 // recordWait records and logs that the source has decided not to subscribe for now.
 func (s *healthTracker) recordWait(cause error) {
 	s.mu.Lock()

@@ -25,7 +25,11 @@ type ledger struct {
 }
 
 func newLedger(t *testing.T, arguments amqp.Table) *ledger {
-	l := &ledger{client: newClient(t, brokerURL(t), arguments), db: pgtest.New(t)}
+	return newLedgerAt(t, brokerURL(t), arguments)
+}
+
+func newLedgerAt(t *testing.T, url string, arguments amqp.Table) *ledger {
+	l := &ledger{client: newClient(t, url, arguments), db: pgtest.New(t)}
 	l.db.MustExec(t, "create table %s.effects (place bigserial, replica text, key text, n int)")
 	return l
 }

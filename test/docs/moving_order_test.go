@@ -257,7 +257,7 @@ func TestOnlyAPartitionKeyInAHeaderReplacesTheKeyFunction(t *testing.T) {
 
 func declaringSource(amqpURL, queue, exchange, routingKey string) (*rabbitmq.Source, error) {
 	source, err := rabbitmq.New(rabbitmq.Config{URL: amqpURL, Queue: queue, Declare: &rabbitmq.Topology{
-		Arguments: amqp.Table{"x-single-active-consumer": true}, // if you need order
+		Arguments: amqp.Table{"x-single-active-consumer": true}, // keeps the order through network faults too
 		Bindings:  []rabbitmq.Binding{{Exchange: exchange, RoutingKey: routingKey}},
 	}})
 	return source, err
