@@ -20,7 +20,7 @@ type limitedSource struct{ consumer.Source }
 
 func (s limitedSource) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
 	var near sync.Map // by Message.Raw
-	queue := &sourcelink.Queue{NearLimit: func(raw any) bool {
+	queue := sourcelink.Queue{NearLimit: func(raw any) bool {
 		_, ok := near.Load(raw)
 		return ok
 	}}

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/ackafter/ackafter/internal/sourcelink"
 	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/unwrap"
 )
 
 // shardStream is the part of a splitStream that one runner sees. It returns copies, because the
@@ -26,6 +28,12 @@ type shardStream struct {
 }
 
 func (s *shardStream) Name() string { return s.split.source.Name() + shardSuffix(s.shard) }
+
+// RefuseKey implements sourcelink.KeyRefuser.
+func (s *shardStream) RefuseKey() bool {
+	refuser, ok := unwrap.Find[sourcelink.KeyRefuser](s.split.source)
+	return ok && refuser.RefuseKey()
+}
 
 func shardSuffix(shard string) string { return " (shard " + shard + ")" }
 

@@ -24,7 +24,7 @@ const (
 // splitStream distributes the messages of one stream to a backlog per shard.
 type splitStream struct {
 	source   Stream
-	queue    *sourcelink.Queue // nil unless the source has described it
+	queue    sourcelink.Queue
 	router   shardRouter
 	stopping chan struct{}
 	notFull  chan struct{}

@@ -53,7 +53,7 @@ func TestKilledWorkersAndServersLoseNothing(t *testing.T) {
 	b := connect(t, address.String())
 	b.setStream(jetstream.StreamConfig{})
 	// With a shorter AckWait, a busy server cannot read the lease extensions fast enough, and pull requests time out.
-	b.setConsumer(jetstream.ConsumerConfig{AckWait: time.Second})
+	b.setConsumer(pinned(time.Second, 2*time.Second))
 	b.send(0, messages)
 
 	for range kills {

@@ -90,6 +90,9 @@ func (s *subscription) setInfo(info *jetstream.ConsumerInfo, generation uint64) 
 	if shortest < earlier {
 		signal(s.ackWaitChanged)
 	}
+	if !keepsOrder(info.Config) {
+		s.stream.forbidKeys()
+	}
 	s.stream.verified(generation)
 	s.source.status.recordBacklog(int64(info.NumPending), int64(min(s.stream.held(), info.NumAckPending)))
 }

@@ -116,7 +116,8 @@ func TestReplacingAConsumerWithEachRetentionPolicy(t *testing.T) {
 			w.exhaust(rejected)
 			w.send(10, 5)
 
-			replacement := jetstream.ConsumerConfig{FilterSubject: subject}
+			replacement := pinned(time.Minute, time.Minute)
+			replacement.FilterSubject = subject
 			if retention == jetstream.WorkQueuePolicy {
 				w.deleteConsumer()
 				w.setConsumer(replacement)
@@ -147,7 +148,11 @@ func TestConsumerAfterARestoreLeavesAnInterestStreamEmpty(t *testing.T) {
 		require.NoError(t, w.next().DoubleAck(t.Context()))
 	}
 
-	w.setConsumer(jetstream.ConsumerConfig{FilterSubject: subject, DeliverPolicy: jetstream.DeliverByStartTimePolicy, OptStartTime: &start})
+	replacement := pinned(time.Minute, time.Minute)
+	replacement.FilterSubject = subject
+	replacement.DeliverPolicy = jetstream.DeliverByStartTimePolicy
+	replacement.OptStartTime = &start
+	w.setConsumer(replacement)
 	w.deleteConsumer()
 	w.runApp()
 	assertOnceAndInOrder(t, w.db, 10)

@@ -2,8 +2,7 @@ package nats_test
 
 import (
 	"testing"
-
-	"github.com/nats-io/nats.go/jetstream"
+	"time"
 
 	"github.com/ackafter/ackafter/brokers/brokertest"
 	"github.com/ackafter/ackafter/brokers/nats"
@@ -16,7 +15,7 @@ func TestStoredMessageReadsLikeALiveOne(t *testing.T) {
 	t.Parallel()
 	storedtest.Run(t, storedtest.Subject{
 		New: func(t *testing.T) brokertest.Harness {
-			b := newBroker(t, jetstream.ConsumerConfig{})
+			b := newBroker(t, pinned(time.Minute, time.Minute))
 			return brokertest.Harness{Source: b.source(nats.Config{}), Publish: leasetest.PublishTo(newPublisher(t, b.url), subject)}
 		},
 		OwnID: consumer.PositionID,
