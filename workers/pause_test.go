@@ -45,7 +45,7 @@ func TestLongPauseOnKafka(t *testing.T) {
 	topic := kafkatest.New(t, brokers, 3)
 	committed := func() int { return int(topic.Committed(0) + topic.Committed(1) + topic.Committed(2)) }
 
-	p := pauseUnderLoad(t, fleet.Kafka(t, topic))
+	p := pauseUnderLoad(t, fleet.Kafka(t, topic), 3)
 	p.hold(testmain.Size(fleet.KafkaTimeout+time.Second, scaledDay))
 	p.requireLag()
 	require.Equal(t, p.booked, committed(), "the group has kept its offsets")
@@ -86,7 +86,7 @@ func TestLongPauseOnRabbitMQ(t *testing.T) {
 			producer.Declare = q.declare
 			producer.Expires = q.expires
 
-			p := pauseUnderLoad(t, producer)
+			p := pauseUnderLoad(t, producer, 1) // the replicas take turns
 			p.hold(testmain.Size(consumerTimeout, scaledDay))
 			if q.name == "delivery limit" { // the others are redelivered so often that no count is exact
 				p.requireLag()
@@ -110,14 +110,16 @@ type pausedService struct {
 	booked    int // when all processes had obeyed
 }
 
-func pauseUnderLoad(t *testing.T, producer *fleet.Producer) *pausedService {
+// pauseUnderLoad pauses the processes once the given number of them have handled a message.
+func pauseUnderLoad(t *testing.T, producer *fleet.Producer, receivers int) *pausedService {
 	p := &pausedService{Fleet: fleet.New(t, pgtest.New(t)), t: t, producer: producer}
 	p.control = must(workers.New(p.Pool, workers.Config{Schema: p.Schema}))
 	for range 3 {
 		p.processes = append(p.processes, p.Start(fleet.Spec{Subscriber: billing.Subscriber, Queue: producer.Queue}))
 	}
 	p.stopFlow = producer.Flow(5)
-	p.Await(3, "select count(*) from %s.workers where (report ->> 'handled')::int > 0")
+	p.Await(3, "select count(*) from %s.workers where state = 'running'")
+	p.Await(receivers, "select count(*) from %s.workers where (report ->> 'handled')::int > 0")
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
