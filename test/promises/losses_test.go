@@ -226,6 +226,11 @@ func twoConsumers(_ *testing.T, f *fixture) {
 
 	f.settings.Consumer = "shipping"
 	f.settings.Group += "-shipping"
+	if _, isQueue := f.broker.(*rabbitQueue); isQueue { // each consumer needs its own
+		f.broker = f.broker.sibling()
+		f.broker.create()
+		f.settings.Topic = f.broker.name()
+	}
 	another := f.message("alice paid")
 	another.ID = "alice Paid"
 	f.broker.send(f.message("alice paid"), another, f.message("alice left"))
