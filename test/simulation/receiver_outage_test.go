@@ -103,6 +103,7 @@ func (w *world) sendWebhooksByTheManual(servers http.RoundTripper) (stop func())
 	}
 	cfg := publisherOfTheManual(app, executing("insert into notified values ($1) on conflict do nothing"), executing("delete from receivers where customer = $1"))
 	cfg.Transport = servers
+	cfg.TrustTransport = true
 	publisher, err := webhook.NewPublisher(cfg)
 	require.NoError(w.t, err)
 	app.Publish(publisher, func(c *outbox.Config) {
