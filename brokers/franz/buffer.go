@@ -1,40 +1,123 @@
 package franz
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/ackafter/ackafter/brokers/internal/readahead"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
-// buffer queues a partition's fetched records. It never blocks, but pauses fetching while it is
-// full. It is safe for concurrent use.
-type buffer struct {
-	client  *kgo.Client
-	id      partitionID
-	changed chan<- struct{}
+// The bounds of the bytes at which a buffer is full. A partition that resumes has to wait for the current fetch,
+// so a buffer is larger than the partition's share of the budget, if that has room.
+const (
+	minBufferBytes = 256 << 10
+	maxBufferBytes = 4 << 20
+)
 
-	mu             sync.Mutex
-	records        []*kgo.Record
-	bytes, limit   int
-	err            error // follows the records
-	paused, closed bool
+// buffer queues a partition's fetched records. It never blocks, but pauses fetching while it is full or the budget
+// has no room. It is safe for concurrent use.
+type buffer struct {
+	client     *kgo.Client
+	id         partitionID
+	budget     *readahead.Budget
+	account    *readahead.Account
+	changed    chan<- struct{}
+	rewindSoon func() // asks the session to apply rewindTo; it does not block
+
+	mu              sync.Mutex
+	records         []kgo.Record
+	bytes           int
+	err             error            // follows the records
+	rewindTo        *kgo.EpochOffset // the first dropped record, until the client has returned to it
+	behind, starved bool             // see readahead.Demand
+	paused, closed  bool
 }
 
-// add appends records, and sets the number of bytes at which the buffer is full.
-func (b *buffer) add(records []*kgo.Record, limit int) {
+func newBuffer(s *session, id partitionID, err error, changed chan<- struct{}) *buffer {
+	b := &buffer{client: s.client, id: id, budget: s.budget, changed: changed, rewindSoon: s.rewindSoon, err: err}
+	b.account = s.budget.Open(changed, b.giveBack)
+	return b
+}
+
+// add appends the records of a response, or drops them if the budget has no room. end is the end of the log.
+func (b *buffer) add(records []*kgo.Record, end int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.err == nil {
-		b.records = append(b.records, records...)
-		b.bytes = b.bytes + sizeOf(records)
-		b.limit = limit
-		b.updatePause()
-		syncutil.Signal(b.changed)
+	if b.err != nil || b.rewindTo != nil {
+		return
 	}
+	size := 0
+	for _, r := range records {
+		size += sizeOf(r)
+	}
+	if b.account.Hold(size) {
+		for _, r := range records {
+			b.records = append(b.records, detach(r))
+		}
+		b.bytes += size
+		b.behind = records[len(records)-1].Offset+1 < end
+		b.starved = false
+	} else {
+		b.dropFrom(records[0])
+	}
+	b.account.EndFetch()
+	b.updatePause()
+	syncutil.Signal(b.changed)
+}
+
+// detach copies r, which would otherwise keep the whole response in memory.
+func detach(r *kgo.Record) kgo.Record {
+	own := *r
+	own.Key = bytes.Clone(r.Key)
+	own.Value = bytes.Clone(r.Value)
+	own.Headers = slices.Clone(r.Headers)
+	for i, h := range own.Headers {
+		own.Headers[i].Value = bytes.Clone(h.Value)
+	}
+	return own
+}
+
+// giveBack drops all records, unless they could not be fetched again.
+func (b *buffer) giveBack() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.records) == 0 || b.err != nil {
+		return
+	}
+	b.dropFrom(&b.records[0])
+	b.records = nil
+	b.account.EndFetch()
+	b.account.Release(b.bytes)
+	b.bytes = 0
+	b.updatePause()
+	syncutil.Signal(b.changed)
+}
+
+func (b *buffer) dropFrom(first *kgo.Record) {
+	b.rewindTo = &kgo.EpochOffset{Epoch: first.LeaderEpoch, Offset: first.Offset}
+	b.behind = true
+}
+
+// pendingRewind returns the position to which the client must return, or nil.
+func (b *buffer) pendingRewind() *kgo.EpochOffset {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.rewindTo
+}
+
+// rewound records that the client is at a result of pendingRewind.
+func (b *buffer) rewound(to *kgo.EpochOffset) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.rewindTo == to { // otherwise earlier records were dropped meanwhile
+		b.rewindTo = nil
+	}
+	b.updatePause()
 }
 
 // fail ends the queue with err.
@@ -42,23 +125,33 @@ func (b *buffer) fail(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.err = cmp.Or(b.err, err)
+	b.account.EndFetch()
 	b.updatePause()
 	syncutil.Signal(b.changed)
 }
 
 // take removes up to n records. It returns the error from fail once the buffer is empty.
-func (b *buffer) take(n int) ([]*kgo.Record, error) {
+func (b *buffer) take(n int) (taken []kgo.Record, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	defer b.updatePause()
 	if len(b.records) == 0 {
+		b.starved = n > 0
 		return nil, b.err
 	}
-	n = countWithin(b.records[:min(n, len(b.records))], maxSubmitBytes)
-	taken := slices.Clone(b.records[:n])
-	clear(b.records[:n])
-	b.records = b.records[n:]
-	b.bytes = b.bytes - sizeOf(taken)
-	b.updatePause()
+	limit := min(maxSubmitBytes, b.budget.Share())
+	size, count := 0, 0
+	for ; count < min(n, len(b.records)) && size < limit; count++ {
+		size += sizeOf(&b.records[count])
+	}
+	taken = slices.Clone(b.records[:count])
+	clear(b.records[:count])
+	b.records = b.records[count:]
+	if len(b.records) == 0 {
+		b.records = nil // the array may be large
+	}
+	b.bytes -= size
+	b.account.Release(size)
 	return taken, nil
 }
 
@@ -67,11 +160,16 @@ func (b *buffer) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
+	b.account.Close()
 	b.updatePause()
 }
 
 func (b *buffer) updatePause() {
-	pause := !b.closed && (b.err != nil || b.bytes >= b.limit)
+	pause := !b.closed && !b.hasRoom()
+	if !b.closed && !pause && b.rewindTo != nil {
+		b.rewindSoon() // only now, so that the partitions that wait share one interruption of the client
+		pause = true
+	}
 	if pause == b.paused {
 		return
 	}
@@ -83,21 +181,18 @@ func (b *buffer) updatePause() {
 	}
 }
 
-// countWithin returns how many of the first records are needed to reach limit bytes, or else their number.
-func countWithin(records []*kgo.Record, limit int) (n int) {
-	for bytes := 0; n < len(records) && bytes < limit; n++ {
-		bytes += sizeOf(records[n : n+1])
+func (b *buffer) hasRoom() bool {
+	share := b.budget.Share()
+	if b.err != nil || b.bytes >= max(minBufferBytes, min(maxBufferBytes, 4*share)) {
+		return false
 	}
-	return n
+	return b.account.Allow(readahead.Demand{Most: responseBytes(share), Behind: b.behind, Starved: b.starved}) > 0
 }
 
-func sizeOf(records []*kgo.Record) (bytes int) {
-	const overhead = 64
-	for _, r := range records {
-		bytes += overhead + len(r.Key) + len(r.Value)
-		for _, h := range r.Headers {
-			bytes += len(h.Key) + len(h.Value)
-		}
+func sizeOf(r *kgo.Record) int {
+	size := recordOverhead + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += len(h.Key) + len(h.Value)
 	}
-	return bytes
+	return size
 }

@@ -4,27 +4,43 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/ackafter/ackafter/brokers/internal/readahead"
 )
 
 const (
 	// batchHeaderBytes is the part of a batch that kgo.FetchBatchMetrics does not count.
 	batchHeaderBytes = 61
+	// recordOverhead is about the memory that a decoded record needs beyond its encoded form.
+	recordOverhead = 200
 	// firstFetchBytes makes a broker return one batch, which shows how well the topic compresses.
 	firstFetchBytes = 1
-	// maxExpansion is how many times kgo.FetchMaxPartitionBytes a partition's response may decompress to.
-	maxExpansion = 2
+	// inFlightBytes is the size to which the current responses of all brokers decode.
+	inFlightBytes = 8 << 20
 )
 
-// fetchSize lowers the size of fetch responses for batches that compress well. Kafka limits the
-// compressed size, and franz-go decompresses a whole response at once, so a fixed size would let
+// responseBytes returns the size to which a partition's response should decode, given its share of the budget.
+func responseBytes(share int) int { return min(share/2, maxBufferBytes/2) }
+
+// fetchSize lowers the size of fetch responses to what the budget can hold. Kafka limits the
+// compressed size, and franz-go decodes a whole response at once, so a fixed size would let
 // memory grow with the compression ratio. It is a kgo.HookFetchBatchRead, and safe for concurrent use.
 type fetchSize struct {
-	total, perPartition int32 // the configured limits
+	budget *readahead.Budget
 
-	mu       sync.Mutex
-	client   *kgo.Client
-	current  int32 // per partition; zero until a batch has been read
-	smallest int32 // the lowest size that a batch has asked for since the last raise, or zero
+	mu                  sync.Mutex
+	client              *kgo.Client
+	brokers             map[int32]bool // that have returned a batch
+	total, perPartition adaptiveSize
+}
+
+func newFetchSize(s *settings, budget *readahead.Budget) *fetchSize {
+	return &fetchSize{
+		budget:       budget,
+		brokers:      map[int32]bool{},
+		total:        adaptiveSize{configured: s.fetchBytes},
+		perPartition: adaptiveSize{configured: s.partitionFetchBytes},
+	}
 }
 
 // OnNewClient implements kgo.HookNewClient.
@@ -34,38 +50,56 @@ func (f *fetchSize) OnNewClient(client *kgo.Client) {
 	f.client = client
 }
 
-// OnFetchBatchRead lowers the size at once, because the next request can precede the next poll.
-func (f *fetchSize) OnFetchBatchRead(_ kgo.BrokerMetadata, _ string, _ int32, batch kgo.FetchBatchMetrics) {
+// OnFetchBatchRead lowers the sizes at once, because the next request can precede the next poll.
+func (f *fetchSize) OnFetchBatchRead(broker kgo.BrokerMetadata, _ string, _ int32, batch kgo.FetchBatchMetrics) {
 	if batch.NumRecords == 0 {
 		return
 	}
-	ratio := float64(batch.UncompressedBytes+batchHeaderBytes) / float64(batch.CompressedBytes+batchHeaderBytes)
-	configured := float64(f.perPartition)
-	size := int32(max(min(maxExpansion*configured/ratio, configured), 1))
+	encoded := float64(batch.CompressedBytes + batchHeaderBytes)
+	expansion := float64(batch.UncompressedBytes+batchHeaderBytes+batch.NumRecords*recordOverhead) / encoded
+	// A broker exceeds the size for only one partition of a response, so the size should fit a batch.
+	perPartition := max(float64(responseBytes(f.budget.Share()))/expansion, encoded*9/8)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.smallest == 0 || size < f.smallest {
-		f.smallest = size
-	}
-	if f.current == 0 || size < f.current {
-		f.set(size)
-	}
+	f.brokers[broker.NodeID] = true
+	f.total.lower(float64(inFlightBytes/len(f.brokers)) / expansion)
+	f.perPartition.lower(perPartition)
+	f.client.UpdateFetchMaxBytes(f.total.current, f.perPartition.current)
 }
 
-// raise doubles the size, as far as the batches since the last call allow. It does nothing while a
-// partition is paused, because that partition's backlog may be the one that compresses well.
+// raise doubles the sizes, as far as the batches since the last call allow.
 func (f *fetchSize) raise() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.smallest > f.current && len(f.client.PauseFetchPartitions(nil)) == 0 { // nil pauses nothing more
-		f.set(int32(min(2*int64(f.current), int64(f.smallest))))
+	if f.total.current == 0 {
+		return
 	}
-	f.smallest = 0
+	f.total.raise()
+	f.perPartition.raise()
+	f.client.UpdateFetchMaxBytes(f.total.current, f.perPartition.current)
 }
 
-// set applies a size per partition. The caller holds f.mu.
-func (f *fetchSize) set(size int32) {
-	f.current = size
-	f.client.UpdateFetchMaxBytes(f.total, size)
+// adaptiveSize is a limit that falls at once, and rises gradually.
+type adaptiveSize struct {
+	configured int32 // the upper bound
+	current    int32 // zero until a batch has been read
+	smallest   int32 // the lowest size that a batch has asked for since the last raise, or zero
+}
+
+func (a *adaptiveSize) lower(to float64) {
+	size := int32(max(min(to, float64(a.configured)), 1))
+	if a.smallest == 0 || size < a.smallest {
+		a.smallest = size
+	}
+	if a.current == 0 || size < a.current {
+		a.current = size
+	}
+}
+
+func (a *adaptiveSize) raise() {
+	if a.smallest > a.current {
+		a.current = int32(min(2*int64(a.current), int64(a.smallest)))
+	}
+	a.smallest = 0
 }

@@ -7,19 +7,20 @@ import (
 	kafkago "github.com/segmentio/kafka-go"
 	"github.com/stretchr/testify/assert"
 
+	"github.com/ackafter/ackafter/brokers/internal/readahead"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
-// The limit is the formula in the comment of package kafka.
 func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
-	const each, fetchBytes = 32, 1 << 20
-	partitions := testmain.Size(2, 32)
-	for _, codec := range []kafkago.Compression{0, kafkago.Snappy, kafkago.Zstd} { // 1, 20 and thousands to one
+	const partitions = 32
+	each := testmain.Size(8, 32)
+	// The codecs compress by 1, 20 and thousands to one.
+	for _, codec := range testmain.Size([]kafkago.Compression{kafkago.Zstd}, []kafkago.Compression{0, kafkago.Snappy, kafkago.Zstd}) {
 		topic := kafkatest.New(t, kafkatest.Brokers(t), partitions)
 		topic.WriteLarge(partitions, each, codec, 0)
 		backlog := kafkatest.Backlog{Partitions: partitions, Messages: partitions * each, BufferBytes: partitions << 20, Pause: 2 * time.Second}
-		backlog.Expected = backlog.BufferBytes + partitions*(4<<20+6*fetchBytes+2*kafkatest.LargeMessage)
+		backlog.Expected = backlog.BufferBytes + readahead.Bytes + kafkatest.LargeMessage*partitions/2
 		assert.Less(t, kafkatest.HeapDuringPause(t, newSource(t, config(topic)), backlog), backlog.Expected, codec)
 	}
 }

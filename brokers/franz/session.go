@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
+	"github.com/ackafter/ackafter/brokers/internal/readahead"
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
@@ -23,6 +24,8 @@ import (
 type session struct {
 	settings  *settings
 	streams   *push.Source
+	demands   *demands
+	budget    *readahead.Budget
 	health    *health
 	starts    *startResolver
 	fetchSize *fetchSize
@@ -33,20 +36,25 @@ type session struct {
 	joined     atomic.Bool
 	commitSoon chan struct{}
 	committing sync.Mutex // one commit at a time, so that offsets only increase
+	rewindDue  atomic.Bool
+	cancelPoll atomic.Pointer[context.CancelFunc]
 
 	mu         sync.Mutex
 	partitions map[partitionID]*partition
 	finishPoll func() // interrupts the current poll, and waits until its records are distributed
 }
 
-func newSession(s *settings, streams *push.Source, h *health, starts *startResolver) *session {
+func newSession(s *settings, streams *push.Source, ds *demands, h *health, starts *startResolver) *session {
+	budget := readahead.New(readahead.Bytes)
 	return &session{
 		settings:   s,
 		streams:    streams,
+		demands:    ds,
+		budget:     budget,
 		health:     h,
 		starts:     starts,
 		ready:      make(chan struct{}),
-		fetchSize:  &fetchSize{total: s.fetchBytes, perPartition: s.partitionFetchBytes},
+		fetchSize:  newFetchSize(s, budget),
 		commitSoon: make(chan struct{}, 1),
 		partitions: map[partitionID]*partition{},
 		finishPoll: func() {},
@@ -71,6 +79,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	}
 	close(s.ready)
 	var loops sync.WaitGroup
+	loops.Go(func() { s.budget.Run(connected) })
 	loops.Go(func() { s.lagLoop(connected) })
 	loops.Go(func() { s.transactionLoop(connected) })
 	loops.Go(func() { s.commitLoop(connected, ctx.Done()) })
@@ -94,6 +103,8 @@ func (s *session) poll(ctx context.Context) {
 	s.mu.Lock()
 	s.finishPoll = func() { cancel(); <-done }
 	s.mu.Unlock()
+	s.cancelPoll.Store(&cancel)
+	s.refetchDropped()
 	for _, fetch := range s.client.PollFetches(ctx) {
 		for _, t := range fetch.Topics {
 			for _, fetched := range t.Partitions {
@@ -107,7 +118,6 @@ func (s *session) poll(ctx context.Context) {
 func (s *session) distribute(id partitionID, topicID string, fetched kgo.FetchPartition) {
 	s.mu.Lock()
 	p := s.partitions[id]
-	count := len(s.partitions)
 	s.mu.Unlock()
 	err := fetched.Err
 	switch {
@@ -120,7 +130,7 @@ func (s *session) distribute(id partitionID, topicID string, fetched kgo.FetchPa
 	case errors.Is(err, kerr.OffsetOutOfRange), errors.As(err, new(*kgo.ErrDataLoss)) && s.settings.failsOnLoss():
 		p.buffer.fail(outOfRange(id, err))
 	default:
-		p.add(fetched, count)
+		p.add(fetched)
 		if err != nil {
 			s.health.record(fmt.Errorf("%s: %w", id, err))
 		}

@@ -52,8 +52,8 @@ func newFetcher(send func(context.Context, wire.FetchRequest) ([]wire.FetchResul
 }
 
 // fetch polls a partition until there is a result for its reader. An empty result counts only if
-// the end of the log differs from known, which may be nil, or if moved reports that another broker
-// has the partition now. It is safe for concurrent use. All calls must pass the same context.
+// the end of the log differs from known, which may be nil, or if moved reports that the reader needs
+// another broker or offset. It is safe for concurrent use. All calls must pass the same context.
 func (f *fetcher) fetch(ctx context.Context, from fetchTarget, known *logEnd, moved func() bool, p wire.FetchPartition) (*wire.FetchResult, error) {
 	call := &fetchCall{from: from, partition: p, known: known, moved: moved, result: make(chan wire.FetchResult, 1)}
 	select {

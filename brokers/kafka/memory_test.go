@@ -7,16 +7,16 @@ import (
 	kafkago "github.com/segmentio/kafka-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/brokers/internal/readahead"
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
-// The limit is the formula in the package comment. Without compression, the pause also outlasts the group's timeouts.
+// Without compression, the pause also outlasts the group's timeouts.
 func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
-	const fetchBytes = 2 << 20
-	each := testmain.Size(120, 24) // the handled messages of one response must exceed the limit
-	partitions := testmain.Size(2, 32)
+	const partitions = 32
+	each := testmain.Size(8, 24)
 	for _, codec := range testmain.Size([]kafkago.Compression{kafkago.Zstd}, []kafkago.Compression{0, kafkago.Snappy, kafkago.Zstd}) {
 		topic := kafkatest.New(t, kafkatest.Brokers(t), partitions)
 		topic.WriteLarge(partitions, each, codec, 0)
@@ -28,7 +28,7 @@ func TestPausedBacklogStaysWithinTheDocumentedMemory(t *testing.T) {
 		if codec == 0 {
 			backlog.Pause += config.SessionTimeout
 		}
-		backlog.Expected = backlog.BufferBytes + partitions*(3*fetchBytes+2*kafkatest.LargeMessage)
+		backlog.Expected = backlog.BufferBytes + readahead.Bytes + kafkatest.LargeMessage*partitions/2
 		require.Less(t, kafkatest.HeapDuringPause(t, source, backlog), backlog.Expected, codec)
 	}
 }
