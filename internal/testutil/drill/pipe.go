@@ -10,6 +10,7 @@ import (
 
 // The line protocol between worker and parent: a keyword, optionally followed by IDs.
 const (
+	lineRunning   = "running"   // the source runs, but may stand by
 	lineServing   = "serving"   // a new stream
 	lineEnded     = "ended"     // a stream ended with these IDs unsettled
 	lineDelivered = "delivered" // by the broker, and not handled yet

@@ -21,6 +21,7 @@ type Process struct {
 	ended      chan struct{}
 	err        error // exit error; valid once ended is closed
 	// The supervisor's lock guards the fields below.
+	running  bool // it has passed its startup checks
 	streams  int  // open streams
 	held     bool // blocked between commit and acknowledgement
 	open     int  // unsettled deliveries
@@ -73,7 +74,10 @@ func (s *Supervisor) record(p *Process, words []string) {
 	}
 	ids := words[1:]
 	switch words[0] {
+	case lineRunning:
+		p.running = true
 	case lineServing:
+		p.running = true
 		p.streams++
 	case lineEnded:
 		p.streams--

@@ -186,12 +186,12 @@ func (s *Supervisor) running() []*Process {
 	return slices.Clone(s.processes)
 }
 
-// idle reports whether all workers are connected and have no unsettled deliveries.
+// idle reports whether all workers have started and have no unsettled deliveries.
 func (s *Supervisor) idle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.processes {
-		if p.streams == 0 || p.open > 0 {
+		if !p.running || p.open > 0 {
 			return false
 		}
 	}
