@@ -66,7 +66,7 @@ func situations() []situation {
 		{subscriber: "failing", handler: fleet.Fails, begin: func(s *scene) { s.Send(50) },
 			code: status.FailureRatio, level: status.Critical, text: `messages failed \(100%\)`, advice: "pause, deploy a fix"},
 		{subscriber: "overloaded", handler: fleet.Slow, begin: func(s *scene) { s.Flow(50) },
-			code: status.BacklogGrowing, level: status.Warning, text: "the backlog is growing", advice: "Add workers"},
+			code: status.BacklogGrowing, level: status.Warning, text: "the backlog is growing", advice: "find what slows the handler down"},
 		{subscriber: "crash-loop", handler: fleet.Hangs, begin: crashRepeatedly,
 			code: status.WorkerLost, level: status.Critical, text: "workers have crashed",
 			advice: "out-of-memory|CrashLimit"}, // after the third crash, the status suspects the message
@@ -77,7 +77,7 @@ func situations() []situation {
 			s.worker.Stop() // it has seen the backlog shrink
 			s.Flow(5)
 			s.Start(s.spec)
-		}, code: status.BacklogGrowing, level: status.Critical, text: "has waited 3h", advice: "Add workers"},
+		}, code: status.BacklogGrowing, level: status.Critical, text: "has waited 3h", advice: "find what slows the handler down"},
 		{subscriber: "misspelled", begin: func(s *scene) {
 			s.worker.Stop()
 			s.spec.Queue.Name += "-typo"
@@ -86,7 +86,7 @@ func situations() []situation {
 		{subscriber: "other-topic-paused", handler: fleet.Slow, begin: func(s *scene) {
 			s.run("pause", "other-topic-paused", "--topic", "refunds", "--reason", "maintenance")
 			s.Flow(50)
-		}, code: status.BacklogGrowing, level: status.Warning, text: "the backlog is growing", advice: "Add workers"},
+		}, code: status.BacklogGrowing, level: status.Warning, text: "the backlog is growing", advice: "find what slows the handler down"},
 
 		{subscriber: "idle", begin: func(*scene) {}},
 		{subscriber: "burst", begin: func(s *scene) { s.SendDated(500, time.Now()) }},

@@ -67,7 +67,7 @@ func TestRestartsDeleteNoPrefetchedMessage(t *testing.T) {
 			t.Parallel()
 			const deliveries = 4
 			l := newLedger(t, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, "x-delivery-limit": int64(deliveries)})
-			l.add(150, keys)
+			l.add(100, keys) // a runner stops fetching once half of its buffer is full
 			config := rabbitmq.Config{URL: brokerURL(t), Queue: l.queue, Declare: &rabbitmq.Topology{Type: amqp.QueueTypeQuorum, DeliveryLimit: deliveries}}
 			settings := func(c *consumer.Config[pgx.Tx]) {
 				c.Unordered = name == "unordered"
@@ -77,9 +77,12 @@ func TestRestartsDeleteNoPrefetchedMessage(t *testing.T) {
 				runner := l.replica("failing", newSource(t, config), make(chan struct{}), settings)
 				stop := runInBackground(t, runner)
 				if run < deliveries/2 {
-					poll.Until(t, "the runner holds every message", func() bool {
-						streams := runner.Health().Streams
-						return len(streams) == 1 && streams[0].Held == l.sent
+					poll.Equal(t, fmt.Sprint("the held and the stored messages of run ", run), [2]int{l.sent, 0}, func() (counts [2]int) {
+						for _, stream := range runner.Health().Streams {
+							counts[0] += stream.Held
+						}
+						counts[1] = l.db.Int(t, "select count(*) from %s.failed_messages")
+						return counts
 					})
 				} else {
 					poll.Equal(t, "the stored messages", l.sent, func() int { return l.db.Int(t, "select count(*) from %s.failed_messages") })
