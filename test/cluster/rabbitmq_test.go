@@ -67,8 +67,11 @@ func rabbitMQClients(t *testing.T, c *servers.RabbitMQCluster, changes ...func(*
 // The limit for progress includes the election of a leader, which AMQP does not expose.
 func testRabbitMQFailover(t *testing.T, c *servers.RabbitMQCluster) {
 	ctx := t.Context()
-	first, publisher := rabbitMQClients(t, c)
-	second, _ := rabbitMQClients(t, c)
+	declared := func(r *rabbitmq.Config) { // otherwise the replicas take turns, and pause after a node has died
+		r.Declare = &rabbitmq.Topology{Type: amqp.QueueTypeQuorum, Arguments: amqp.Table{amqp.SingleActiveConsumerArg: true}}
+	}
+	first, publisher := rabbitMQClients(t, c, declared)
+	second, _ := rabbitMQClients(t, c, declared)
 	l := startLoad(t, publisher)
 	l.startWorker(first, nil)
 	l.startWorker(second, nil)
