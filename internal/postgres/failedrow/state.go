@@ -66,6 +66,10 @@ func Reasons() []consumer.Reason {
 	}
 }
 
+// MismatchSuffix is a regular expression, for Go and PostgreSQL, that matches what follows the original ID of a
+// mismatch: its hash and, for a timer, when it fired. A message may have no hash.
+const MismatchSuffix = `#([0-9a-f]{32}|([0-9a-f]{32})?@[0-9]+)`
+
 // HasOnlyWaited is [OnlyWaited] in Go.
 func HasOnlyWaited(reason consumer.Reason) bool {
 	return reason == consumer.ReasonBehind || reason == consumer.ReasonWaiting
