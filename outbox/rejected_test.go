@@ -11,6 +11,7 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/status"
 	"github.com/ackafter/ackafter/outbox"
 )
@@ -73,6 +74,30 @@ func TestRejectedEventRequiresActionAtOnce(t *testing.T) {
 	require.NoError(t, s.store().Discard(t.Context(), outbox.Subscriber, "large", "obsolete"))
 	s.awaitRows(1, "failed_messages")
 	require.Equal(t, []string{"next"}, ids(s.published()))
+}
+
+func TestRejectedEventIsListedAndRetriedAsRequiringAction(t *testing.T) {
+	s := newFixture(t)
+	s.failWith(failingBody("large", brokers.Rejected(errors.New("too large"))))
+	s.write(lane("t", "large", "next")...)
+	s.dispatch(outbox.Config{})
+	s.awaitRows(2, "failed_messages")
+
+	forGood := failures.Filter{Subscriber: outbox.Subscriber, ForGood: true}
+	page, err := s.store().List(t.Context(), forGood, failures.ListOptions{})
+	require.NoError(t, err)
+	require.Len(t, page.Messages, 1)
+	require.Contains(t, operator.Next(page.Messages[0]), "requires action, retry in")
+	groups, err := s.store().Groups(t.Context(), forGood)
+	require.NoError(t, err)
+	require.Len(t, groups, 1)
+	require.EqualValues(t, 1, groups[0].ForGood)
+
+	s.failWith(func(*consumer.Message) error { return nil })
+	_, err = s.store().RetryAll(t.Context(), forGood, failures.RetryOptions{})
+	require.NoError(t, err)
+	s.awaitRows(0, "failed_messages")
+	require.Equal(t, []string{"large", "next"}, ids(s.published()))
 }
 
 // webhookPublisher is a fixture that reports the system of package webhook.

@@ -20,7 +20,7 @@ const histogramSQL = `with bounds as (select floor(date_part('epoch', now()) / $
 select to_timestamp(i * $3), to_timestamp((i + 1) * $3), coalesce(messages, 0), coalesce(for_good, 0)
 from bounds, generate_series(first, first + $4 - 1) i left join (
 	select floor(date_part('epoch', failed_at) / $3)::int8 as i, count(*) as messages,
-		count(*) filter (where ` + failedrow.RequiresAction + `) as for_good
+		count(*) filter (where ` + failedrow.ForGood + `) as for_good
 	from ` + newestSQL + ` where failed_at >= (select to_timestamp(first * $3) from bounds) group by 1) counts using (i)
 order by i`
 

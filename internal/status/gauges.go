@@ -12,7 +12,7 @@ import (
 // SetAsideGaugeSQL counts the rows of failed_messages by subscriber, reason and state.
 const SetAsideGaugeSQL = `select array[subscriber_id, reason, state], count(*)::float8
 from (select subscriber_id, reason, case when ` + failedrow.OnlyWaited + ` then 'waiting'
-	when ` + failedrow.RequiresAction + ` or ` + failedrow.Rejected + ` then 'for_good' else 'retrying' end as state from %[1]s) as f
+	when ` + failedrow.ForGood + ` then 'for_good' else 'retrying' end as state from %[1]s) as f
 group by subscriber_id, reason, state`
 
 // DueAgeGaugeSQL returns how long the oldest due retry of each subscriber has waited.

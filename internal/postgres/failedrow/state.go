@@ -1,6 +1,9 @@
 package failedrow
 
 import (
+	"strings"
+	"time"
+
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/recovery"
 )
@@ -69,6 +72,12 @@ func Reasons() []consumer.Reason {
 // MismatchSuffix is a regular expression, for Go and PostgreSQL, that matches what follows the original ID of a
 // mismatch: its hash and, for a timer, when it fired. A message may have no hash.
 const MismatchSuffix = `#([0-9a-f]{32}|([0-9a-f]{32})?@[0-9]+)`
+
+// IsRejected is [Rejected] in Go.
+func IsRejected(subscriber string, reason consumer.Reason, nextAttempt time.Time) bool {
+	name, _, _ := strings.Cut(subscriber, "/")
+	return name == outboxSubscriber && reason == consumer.ReasonPermanent && nextAttempt.After(time.Now())
+}
 
 // HasOnlyWaited is [OnlyWaited] in Go.
 func HasOnlyWaited(reason consumer.Reason) bool {
