@@ -85,6 +85,29 @@ func TestUnguardedTransportIsRefusedWithoutConnecting(t *testing.T) {
 	require.EqualValues(t, 1, connections.Load())
 }
 
+// A pool whose dial is stopped never gets that connection back, and cannot be closed.
+func TestWrapperThatRecordsTheResultCanConnect(t *testing.T) {
+	t.Parallel()
+	server, _ := countingServer(t)
+	result := make(chan error, 1)
+	recording := transportFunc(func(r *http.Request) (*http.Response, error) {
+		defer func() {
+			err := errors.New("the dial has not returned")
+			defer func() { result <- err }()
+			var conn net.Conn
+			conn, err = new(net.Dialer).DialContext(context.WithoutCancel(r.Context()), "tcp", server.Listener.Addr().String())
+			if err == nil {
+				err = conn.Close()
+			}
+		}()
+		return allowingLoopback().RoundTrip(r)
+	})
+	p, err := NewPublisher(PublisherConfig{Lookup: lookupOf(server), Transport: recording})
+	require.NoError(t, err)
+	defer p.Close()
+	require.NoError(t, <-result)
+}
+
 // Guarantee: R10.
 func TestGuardedTransportIsAcceptedAndDelivers(t *testing.T) {
 	t.Parallel()
