@@ -104,6 +104,7 @@ func TestHandlerGetsTheResultOfTheOwnHandle(t *testing.T) {
 func TestCodeThatASavepointWouldChangeCommitsNothing(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, gorm.Config{})
+	f.MustExec(t, "create function %s.add_note() returns void language sql as 'insert into %s.notes default values'")
 	refuse := func(db *gorm.DB) {
 		if n, ok := db.Statement.Dest.(*note); ok && n.Text == "refused by a plugin" {
 			_ = db.AddError(errRefused)
@@ -117,6 +118,9 @@ func TestCodeThatASavepointWouldChangeCommitsNothing(t *testing.T) {
 		},
 		"what was written beside": func(g *gorm.DB) {
 			_ = g.Transaction(func(*gorm.DB) error { return errors.Join(add(g, "beside"), errRefused) })
+		},
+		"write that through the transaction": func(g *gorm.DB) {
+			_ = g.Transaction(func(*gorm.DB) error { return errors.Join(g.Exec("select add_note()").Error, errRefused) })
 		},
 		"written beside its transaction": func(g *gorm.DB) {
 			first := g.Begin()
