@@ -10,7 +10,7 @@ var handlerMutants = []mutant{
 	{"handlers: a savepoint hides the lock timeout", "internal/postgres/txguard/conn.go",
 		"g.inboxTimeout.Store(len(a.Messages) > 0)", "", ".", "TestSavepointCannotHide"},
 	{"handlers: a renamed consumer starts", "subscriptions.go",
-		"where subscriptions ? subscription and not", "where false and not", ".", "TestRenamedConsumer"},
+		"where subscription = any (subscriptions) and not", "where false and not", ".", "TestRenamedConsumer"},
 	{"handlers: the database's isolation level is ignored", "inbox/sql.go",
 		`isolation := ""`, `isolation := " isolation level read committed"`, ".", "TestConsumerHasTheDatabasesIsolation"},
 	{"handlers: Once returns a mismatch without an error", "inbox/once.go",
