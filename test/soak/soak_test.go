@@ -132,7 +132,11 @@ func (s *soak) open(t *testing.T, ctx context.Context, fail func(error), log *os
 			defer cancel()
 			require.NoError(t, d.Close(ctx))
 		})
-		s.workloads = append(s.workloads, &workload{Drill: d, name: l.Broker})
+		w := &workload{Drill: d, name: l.Broker}
+		if l.Broker == "rabbitmq" && l.KeepOrder {
+			w.disconnect = s.rabbit.proxy.Cut
+		}
+		s.workloads = append(s.workloads, w)
 	}
 	for _, l := range s.workloads {
 		require.NoError(t, l.Workers.Start(workerCount))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"syscall"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/testutil/drill"
@@ -21,6 +22,8 @@ const (
 	outageLimit = 3 * time.Minute
 	// heldLimit is how long to wait for an armed worker to commit before killing it anyway.
 	heldLimit = 2 * time.Second
+	// handOverLimit is how long to wait for a standby to take over from the spared worker.
+	handOverLimit = 5 * time.Second
 )
 
 // workload is the drill on one broker.
@@ -31,6 +34,8 @@ type workload struct {
 	kills []time.Time // of workers
 	held  int         // of these: between commit and acknowledgement
 	curve []count     // once a second
+
+	disconnect func() int // cuts the connections to the broker; nil unless the workers take turns
 }
 
 // count is a sample of the workers' totals.
@@ -94,6 +99,7 @@ func (l *workload) confirm(ctx context.Context, messages []drill.Order) error {
 // kill ends a worker with SIGKILL, every other one between a commit and its
 // acknowledgement.
 func (l *workload) kill(ctx context.Context, n int) error {
+	l.handOver(ctx)
 	target, err := l.Workers.Pick(ctx, newRandom(), spared, time.Second)
 	if err != nil {
 		return err
@@ -108,6 +114,18 @@ func (l *workload) kill(ctx context.Context, n int) error {
 	}
 	l.kills = append(l.kills, time.Now())
 	return l.Workers.Replace(ctx, target)
+}
+
+// handOver takes the queue from the spared worker if the workers take turns. Otherwise that worker would keep it,
+// and only standbys would be killed.
+func (l *workload) handOver(ctx context.Context) {
+	if l.disconnect == nil || l.Workers.AwaitAtWork(ctx, spared, 0) == nil {
+		return
+	}
+	l.Workers.SignalSpared(spared, syscall.SIGSTOP) // or it would be the first to subscribe again
+	defer l.Workers.SignalSpared(spared, syscall.SIGCONT)
+	l.disconnect()
+	_ = l.Workers.AwaitAtWork(ctx, spared, handOverLimit) // a server may be restarting
 }
 
 // watch samples the workers' totals until ctx is done.

@@ -138,6 +138,22 @@ func (s *Supervisor) Pick(ctx context.Context, random *rand.Rand, spared int, li
 	return all[random.IntN(len(all))], nil
 }
 
+// AwaitAtWork waits until a worker other than the first spared ones is consuming.
+func (s *Supervisor) AwaitAtWork(ctx context.Context, spared int, limit time.Duration) error {
+	return s.await(ctx, "a worker to be at work", limit, func() bool {
+		return slices.ContainsFunc(s.processes, func(p *Process) bool { return p.Number > spared && !p.stopping && p.streams > 0 })
+	})
+}
+
+// SignalSpared sends a signal to the first spared workers, which must survive it.
+func (s *Supervisor) SignalSpared(spared int, signal syscall.Signal) {
+	for _, p := range s.running() {
+		if p.Number <= spared {
+			_ = p.cmd.Process.Signal(signal) // an error means that it has ended, which recordExit reports
+		}
+	}
+}
+
 // Replace ends a worker with SIGKILL, and starts another.
 func (s *Supervisor) Replace(ctx context.Context, p *Process) error {
 	p.kill()
