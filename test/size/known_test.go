@@ -22,7 +22,7 @@ var exempt = []string{
 	"ackafter completion", "ackafter grants", "ackafter version",
 	"ackafter rewinds confirm", "ackafter rewinds release", "ackafter rewinds skip",
 	"ackafter ui", // each page has a task
-	"GET /cancel", "GET /refresh.js", "GET /select.js", "GET /style.css",
+	"GET /refresh.js", "GET /select.js", "GET /style.css", "GET /submit.js",
 }
 
 // boundedTables lists the tables whose size depends only on the configuration.
