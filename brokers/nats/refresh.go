@@ -14,6 +14,9 @@ import (
 func (s *subscription) refresh(ctx context.Context) error {
 	generation := s.conn.generation()
 	server := s.conn.nc.ConnectedServerId()
+	if err := s.conn.check(generation); err != nil { // a disconnected client reports no ID, which would look like a restart
+		return err
+	}
 	info, err := consumerInfo(ctx, s.conn, s.source.cfg)
 	switch {
 	case errors.Is(err, jetstream.ErrConsumerNotFound), errors.Is(err, jetstream.ErrStreamNotFound), errors.Is(err, errPush):
