@@ -12,12 +12,9 @@ import (
 	"github.com/ackafter/ackafter/internal/syncutil"
 )
 
-// The bounds of the bytes at which a buffer is full. A partition that resumes has to wait for the current fetch,
-// so a buffer is larger than the partition's share of the budget, if that has room.
-const (
-	minBufferBytes = 256 << 10
-	maxBufferBytes = 4 << 20
-)
+// maxBufferBytes is the size at which a buffer is full, if the budget has that much room. It does not depend on the
+// partition's share: one that resumes has to wait for the long poll of the idle ones, and must not run empty meanwhile.
+const maxBufferBytes = 4 << 20
 
 // buffer queues a partition's fetched records. It never blocks, but pauses fetching while it is full or the budget
 // has no room. It is safe for concurrent use.
@@ -182,11 +179,10 @@ func (b *buffer) updatePause() {
 }
 
 func (b *buffer) hasRoom() bool {
-	share := b.budget.Share()
-	if b.err != nil || b.bytes >= max(minBufferBytes, min(maxBufferBytes, 4*share)) {
+	if b.err != nil || b.bytes >= maxBufferBytes {
 		return false
 	}
-	return b.account.Allow(readahead.Demand{Most: responseBytes(share), Behind: b.behind, Starved: b.starved}) > 0
+	return b.account.Allow(readahead.Demand{Most: responseBytes(b.budget.Share()), Behind: b.behind, Starved: b.starved}) > 0
 }
 
 func sizeOf(r *kgo.Record) int {
