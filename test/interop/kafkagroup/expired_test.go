@@ -32,3 +32,27 @@ func TestGroupWithoutItsOffsetsContinuesAtTheCheckpoint(t *testing.T) {
 		}
 	}
 }
+
+// A topic keeps its messages for a week too. Their loss must stop the worker, as it does while the group has its offsets.
+func TestGroupWithoutItsOffsetsStopsIfUnreadMessagesAreDeleted(t *testing.T) {
+	t.Parallel()
+	for _, client := range clients {
+		t.Run(client, func(t *testing.T) {
+			t.Parallel()
+			s := startService(t, kafkatest.Brokers(t), serviceConfig{client: client})
+			s.requireExact()
+			s.stop()
+
+			s.deleteGroup()
+			s.send(busy)
+			s.topic.DeleteBefore(busy, s.ends[busy]-3)
+			s.skipped = 2
+			s.run()
+			s.requireStop()
+
+			s.resetToOldest = true
+			s.run()
+			s.requireExact()
+		})
+	}
+}

@@ -22,7 +22,7 @@ func TestReplacedTopic(t *testing.T) {
 	for _, client := range clients {
 		for name, scenario := range map[string]func(*service){
 			"has messages":           (*service).stopsUntilReset,
-			"loses its first commit": (*service).stopsAfterLostCommit,
+			"loses its first commit": (*service).continuesAfterLostCommit,
 			"gets a new group":       (*service).startsNewGroupAtTheEnd,
 		} {
 			t.Run(client+"/"+name, func(t *testing.T) {
@@ -45,21 +45,24 @@ func (s *service) stopsUntilReset() {
 	s.run()
 	s.requireExact()
 
-	// Once the group has read the new topic, deleting it skips the backlog, as in any other topic.
+	// Once the group has read the new topic, it continues at its checkpoint, as in any other topic.
 	s.stop()
 	s.deleteGroup()
-	s.skipBacklog()
+	s.resetToOldest = false
+	s.send(busy)
+	s.run()
+	s.requireExact()
 }
 
 // An empty partition starts without an error. Its checkpoint is stored first, and the commit can then fail.
-func (s *service) stopsAfterLostCommit() {
+func (s *service) continuesAfterLostCommit() {
 	s.run()
 	s.requireExact()
 	s.stop()
 	s.deleteGroup()
 	s.send(busy)
 	s.run()
-	s.requireStop()
+	s.requireExact()
 }
 
 func (s *service) startsNewGroupAtTheEnd() {
