@@ -11,20 +11,20 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
-// Exact interprets the retention cutoff for one subscriber. The zero value leaves it unchanged.
-type Exact struct {
+// Subscriber interprets the retention cutoff for one subscriber. The zero value leaves it unchanged.
+type Subscriber struct {
 	firstRun time.Time     // zero if unknown
 	margin   time.Duration // for a producer's clock that is ahead of the database's
 }
 
 // Cutoff returns the time up to which a message may have lost its record, given that records of any
 // subscriber were deleted up to deletedBefore. The result is zero if this subscriber has lost none.
-func (e Exact) Cutoff(deletedBefore time.Time) time.Time {
+func (s Subscriber) Cutoff(deletedBefore time.Time) time.Time {
 	if deletedBefore.IsZero() {
 		return time.Time{}
 	}
-	cutoff := deletedBefore.Add(e.margin)
-	if cutoff.Before(e.firstRun) {
+	cutoff := deletedBefore.Add(s.margin)
+	if cutoff.Before(s.firstRun) {
 		return time.Time{}
 	}
 	return cutoff
