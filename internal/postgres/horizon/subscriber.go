@@ -30,11 +30,12 @@ func (s Subscriber) Cutoff(deletedBefore time.Time) time.Time {
 	return cutoff
 }
 
-// ErrOtherDefaults refuses a subscriber that has records and no row in horizons. Its runner had no order by default,
-// and the stored data does not show whether it relied on that.
-var ErrOtherDefaults = errors.New("this subscriber has run before runners kept order by default: " +
-	"set consumer.Config.Unordered to let messages overtake a failed or postponed one, as they did without KeepOrder; " +
-	"or set MinKeep, such as to a day, to confirm that they should wait, also for messages that are already stored")
+// ErrUnknownOrder refuses a subscriber that has records and no row in horizons. The stored data does not show
+// whether the program that wrote them relied on messages overtaking each other.
+var ErrUnknownOrder = errors.New("this subscriber has deduplication records from inbox.Once, an import or a runner that may have kept no order: " +
+	"set consumer.Config.Unordered to let messages overtake a failed or postponed one; " +
+	"or set MinKeep, such as to a day but below the retention period, to confirm that they should wait, " +
+	"also for the stored messages that `ackafter failures` lists")
 
 // record replaces the subscriber's recorded horizon, and returns when it first ran. That time is
 // known only if the subscriber had neither a row here nor a deduplication record when it started.
@@ -49,7 +50,7 @@ func record(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) (tim
 		err = tx.QueryRow(ctx, `select case when (select min(message_id) from `+records+` where subscriber_id = $1::text) is null then now() end`,
 			pgx.QueryExecModeExec, p.Subscriber).Scan(&firstRun)
 		if err == nil && !firstRun.Valid && p.KeepOrder && p.MinKeep == 0 {
-			err = ErrOtherDefaults
+			err = ErrUnknownOrder
 		}
 	}
 	if err != nil {
