@@ -9,10 +9,12 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/plaintext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/steps"
 )
 
 func (h *Handler) messageNotFound(ctx context.Context, subscriber, id string, hints ...string) error {
@@ -67,8 +69,16 @@ type messageView struct {
 	StepsWarning   string
 	OpenSteps      []operator.OpenStep
 	Uncertain      bool // only the resolution of an open step lets the message continue
+	Resolved       bool // the message has stopped at an uncertain step, and none of its steps is open now
 	Place          operator.Place
 	Outcome        *outcome // nil unless the page follows a retry
+}
+
+// stepWasResolved reports whether a message that is set aside has stopped at an uncertain step that is no longer
+// open. Its stored error is then out of date, and the usual advice to edit the body could book a wrong amount.
+func stepWasResolved(r failures.Record) bool {
+	stoppedAtStep := r.Message.Reason == consumer.ReasonPermanent && strings.Contains(r.Message.Error, steps.ErrUncertain.Error())
+	return stoppedAtStep && len(r.Steps) > 0 && len(operator.OpenStepsOf(r)) == 0
 }
 
 func (h *Handler) lookup(r *http.Request) (failures.Record, error) {
@@ -97,6 +107,7 @@ func (h *Handler) message(w http.ResponseWriter, r *http.Request) error {
 	if record.State == failures.StateSetAside {
 		data.OpenSteps = operator.OpenStepsOf(record)
 		data.Uncertain = len(data.OpenSteps) > 0 && record.Message.ForGood()
+		data.Resolved = stepWasResolved(record)
 		data.Place, err = operator.PlaceOf(r.Context(), h.pool, h.cfg.Schema, record.Message)
 		if err != nil {
 			return err
