@@ -92,8 +92,10 @@ func (p payouts) orderOf(b broker, ms ...*consumer.Message) []string {
 	b.send(ms...)
 	p.awaitEffect(ms[len(ms)-1].ID)
 	p.repair()
-	p.awaitRetries()
-	p.awaitRows(len(ms), "handled")
+	poll.Until(p.t, "every message has taken effect", func() bool {
+		p.awaitRetries() // an attempt that began before the repair can still store its message
+		return p.rows("handled") >= len(ms)
+	})
 	return p.effects()
 }
 
