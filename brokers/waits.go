@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/backoff"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/backoff"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // Waits is an exponential backoff with jitter, for reconnecting to a broker. Create it with

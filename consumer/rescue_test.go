@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/sourcelink"
+	"github.com/ackafter/ackafter/internal/link/sourcelink"
 	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 

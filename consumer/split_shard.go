@@ -7,9 +7,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ackafter/ackafter/internal/sourcelink"
-	"github.com/ackafter/ackafter/internal/syncutil"
-	"github.com/ackafter/ackafter/internal/unwrap"
+	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
+	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
 
 // shardStream is the part of a splitStream that one runner sees. It returns copies, because the

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/sourcelink"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // Reading a stream stops while this much of it waits for a shard.

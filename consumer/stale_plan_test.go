@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/link/recovery"
 )
 
 func TestStalePlanIsNotLoggedAsALock(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer/internal/inflight"
-	"github.com/ackafter/ackafter/internal/sourcelink"
-	"github.com/ackafter/ackafter/internal/unwrap"
+	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
 
 // turnWait records when the workers of one stream wait for what all streams share: a txPermit, or a token of

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 // ExportCSV is like Export, but writes UTF-8 CSV with a header row and times in UTC. Cells that a

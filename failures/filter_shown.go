@@ -8,8 +8,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/ackafter/ackafter/internal/plaintext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 // This file implements Filter.AsShown. It translates a displayed text into a regular expression of PostgreSQL that

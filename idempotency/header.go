@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/credential"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/util/credential"
 )
 
 // transportHeaders describe one transmission of a response.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/postgres/horizon"
+	"github.com/ackafter/ackafter/internal/shared/horizon"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )

@@ -13,8 +13,8 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/postgres/txguard"
-	"github.com/ackafter/ackafter/internal/validate"
+	"github.com/ackafter/ackafter/internal/shared/txguard"
+	"github.com/ackafter/ackafter/internal/util/validate"
 	"github.com/ackafter/ackafter/migrations"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/local"
+	"github.com/ackafter/ackafter/internal/app/local"
 )
 
 func TestAttributesFollowTheMessagingConventions(t *testing.T) {

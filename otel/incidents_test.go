@@ -18,8 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/status"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/internal/testutil/fleet"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
@@ -27,6 +26,7 @@ import (
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/ui"
 )

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
-	"github.com/ackafter/ackafter/internal/validate"
+	"github.com/ackafter/ackafter/internal/shared/outboxrow"
+	"github.com/ackafter/ackafter/internal/util/validate"
 )
 
 // Cancel deletes the scheduled events with the given Event.ID, in every topic and destination,

@@ -11,8 +11,8 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
-	"github.com/ackafter/ackafter/internal/service"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/service"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // Activities fail and recover independently. The values below polling are the shard numbers.

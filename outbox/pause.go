@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/brokers"
-	"github.com/ackafter/ackafter/internal/backoff"
+	"github.com/ackafter/ackafter/internal/util/backoff"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/outbox"
 )
 

@@ -4,7 +4,7 @@ import (
 	"reflect"
 
 	"github.com/ackafter/ackafter/brokers"
-	"github.com/ackafter/ackafter/internal/unwrap"
+	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
 
 // hidesTargets reports whether p is a wrapper without an Unwrap method around a brokers.Targeter. The

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/postgres/steprow"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/shared/steprow"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // cleanStepUses only logs a failure, because the rows of step_uses have no period that the pass could miss.

@@ -3,7 +3,7 @@ package retention
 import (
 	"time"
 
-	"github.com/ackafter/ackafter/internal/postgres/horizon"
+	"github.com/ackafter/ackafter/internal/shared/horizon"
 )
 
 // table defines when the rows of a table expire.

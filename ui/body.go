@@ -9,8 +9,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/ackafter/ackafter/internal/plaintext"
-	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 )
 
 // chartRange is a period that the overview can show.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/periodic"
+	"github.com/ackafter/ackafter/internal/app/periodic"
 )
 
 func TestEachJobIsMarkedWithItsState(t *testing.T) {

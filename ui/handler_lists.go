@@ -11,7 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 )
 
 // pageSize is the number of messages on a page of a list.

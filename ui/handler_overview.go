@@ -9,7 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 )
 
 // maxOverviewGroups is the number of failure groups on the overview.

@@ -3,7 +3,7 @@ package ui
 import (
 	"net/http"
 
-	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 )
 
 // maxWorkerRows limits the rows per subscriber on the page that lists all of them.

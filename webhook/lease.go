@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/link/replay"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
-	"github.com/ackafter/ackafter/internal/replay"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // concurrentAcker reads streams and acknowledges from several goroutines in random order.

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/ackafter/ackafter/brokers/internal/readahead"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // maxBufferBytes is the size at which a buffer is full, if the budget has that much room. It does not depend on the

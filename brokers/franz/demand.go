@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // demand is how many messages the runner waits for in one partition. A partition submits no more than that, so that

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/internal/readahead"
 	"github.com/ackafter/ackafter/brokers/push"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // session is the lifetime of one franz-go client. Its poll loop only distributes records and never

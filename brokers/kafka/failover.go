@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/brokers"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // failoverInterval is how often a backoff checks for a new leader or coordinator.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/brokers/kafka/internal/wire"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // member implements the classic group protocol: join, sync, heartbeat and leave. It is not safe for

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // queue is an ordered log of messages. At most one stream, its owner, reads it at a time.

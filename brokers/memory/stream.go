@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // errLost is what Ack returns once another stream may own the messages.

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // Further calls block while this many messages, or bodies of this size, wait for the runner.

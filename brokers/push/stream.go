@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // Stream is a sequence of messages with one owner. Create it with [Source.Open]. It is safe for

@@ -8,7 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/ackafter/ackafter/internal/jsontext"
+	"github.com/ackafter/ackafter/internal/util/jsontext"
 )
 
 // storedField is a value of an AMQP table or array, with its type. Numbers are text, since JSON

@@ -8,7 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/ackafter/ackafter/internal/validate"
+	"github.com/ackafter/ackafter/internal/util/validate"
 )
 
 // Topology describes the queue for Config.Declare. The queue is durable, and neither exclusive nor

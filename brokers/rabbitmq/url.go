@@ -10,7 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/ackafter/ackafter/internal/validate"
+	"github.com/ackafter/ackafter/internal/util/validate"
 )
 
 var errURLEncoding = errors.New("rabbitmq: Config.URL cannot be parsed: the format is amqp://user:password@host:port/vhost, and every reserved character (such as @ : / ? # %) in user, password or vhost must be percent-encoded; net/url.UserPassword does that")

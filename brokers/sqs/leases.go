@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // A lease is a received message that SQS hides from other consumers.

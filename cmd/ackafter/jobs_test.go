@@ -14,7 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
-	service "github.com/ackafter/ackafter/internal/status"
+	service "github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 )

@@ -27,7 +27,7 @@ import (
 	"regexp"
 	"syscall"
 
-	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 const (

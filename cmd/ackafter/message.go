@@ -10,7 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 // maxPrintedBytes limits the body in the text output of `message show`.

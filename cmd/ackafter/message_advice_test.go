@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/link/recovery"
 	"github.com/ackafter/ackafter/internal/testutil/operatortest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/ackafter/ackafter/internal/postgres/searchpath"
+	"github.com/ackafter/ackafter/internal/shared/searchpath"
 	"github.com/ackafter/ackafter/migrations"
 )
 

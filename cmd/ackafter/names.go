@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/ackafter/ackafter/internal/operator"
-	service "github.com/ackafter/ackafter/internal/status"
+	service "github.com/ackafter/ackafter/internal/operator/status"
 )
 
 // directory adds the CLI's hints to an operator.Directory.

@@ -6,7 +6,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 // printer writes aligned text for a terminal and escapes control characters.

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/postgres/horizon"
-	service "github.com/ackafter/ackafter/internal/status"
+	service "github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/shared/horizon"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/retention"
 )

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/operation/origin"
-	"github.com/ackafter/ackafter/internal/operation/timeline"
+	"github.com/ackafter/ackafter/internal/link/origin"
 	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/shared/timeline"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 

@@ -27,13 +27,13 @@ import (
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/status"
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/internal/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
 	"github.com/ackafter/ackafter/internal/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/steps"
 )

@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/backoff"
 	"github.com/ackafter/ackafter/internal/postgres/fence"
-	"github.com/ackafter/ackafter/internal/postgres/outboxrow"
+	"github.com/ackafter/ackafter/internal/shared/outboxrow"
+	"github.com/ackafter/ackafter/internal/util/backoff"
 	"github.com/ackafter/ackafter/steps"
 )
 

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/ackafter/ackafter/internal/plaintext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/outbox"
 )

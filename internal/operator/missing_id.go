@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/plaintext"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 // maxMissingIDError is longer than the error for a missing ID with the most headers that it lists.

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/plaintext"
-	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 // Directory translates the names that the status prints into the subscriber names that the tables store.

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/periodic"
+	"github.com/ackafter/ackafter/internal/app/periodic"
 )
 
 const (

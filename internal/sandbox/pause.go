@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // Pause holds a handler at one point while the test does something else. It is safe for concurrent use.

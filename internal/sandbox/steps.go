@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/ackafter/ackafter/internal/steptrace"
+	"github.com/ackafter/ackafter/internal/link/steptrace"
 )
 
 // StepTracer returns the tracer for a steps.Store.

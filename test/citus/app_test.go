@@ -21,7 +21,7 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/idempotency"
-	"github.com/ackafter/ackafter/internal/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/retention"
 	"github.com/ackafter/ackafter/steps"

@@ -20,8 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/runtest"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 	"github.com/ackafter/ackafter/outbox"
 )
 

@@ -22,7 +22,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/rejection"
+	"github.com/ackafter/ackafter/internal/link/rejection"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/servers"
 )

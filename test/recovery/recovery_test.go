@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 func TestMain(m *testing.M) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
+	"github.com/ackafter/ackafter/internal/link/replay"
 	operations "github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/replay"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/outbox"

@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/operation/origin"
+	"github.com/ackafter/ackafter/internal/link/origin"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/subprocess"

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/postgres/failedrow"
-	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/shared/failedrow"
 )
 
 func TestErrorTextDoesNotLiftThePostponeLimit(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // Proxy forwards connections to one target until the test ends. Create one with [Start] or

@@ -3,7 +3,7 @@ package keyqueue
 import (
 	"sync"
 
-	"github.com/ackafter/ackafter/internal/syncutil"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // Budget limits the bytes that several queues hold together. It is safe for concurrent use.

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
-	"github.com/ackafter/ackafter/internal/validate"
+	"github.com/ackafter/ackafter/internal/util/validate"
 )
 
 var errMalformedURL = errors.New("invalid connection string: it must look like postgres://user:password@host:5432/database, " +

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/aftercommit"
+	"github.com/ackafter/ackafter/internal/link/aftercommit"
 )
 
 // KeyHeader is the conventional header for an idempotency key, specified in an IETF draft.

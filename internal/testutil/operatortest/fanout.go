@@ -3,8 +3,8 @@ package operatortest
 import (
 	"fmt"
 
-	"github.com/ackafter/ackafter/internal/operation/origin"
-	"github.com/ackafter/ackafter/internal/operation/timeline"
+	"github.com/ackafter/ackafter/internal/link/origin"
+	"github.com/ackafter/ackafter/internal/shared/timeline"
 )
 
 // FanOut stores an operation that begins with an entry of the given kind and ID, whose key is "nightly". Each of

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/recovery"
+	"github.com/ackafter/ackafter/internal/link/recovery"
 )
 
 type (

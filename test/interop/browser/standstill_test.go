@@ -16,9 +16,9 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // A deployment fails every message of a consumer with five keys. Only five messages fail; the others are blocked.

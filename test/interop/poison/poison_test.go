@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/kafka"
-	"github.com/ackafter/ackafter/internal/syncutil"
 	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/testutil/subprocess"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // maxCrashes is the default CrashLimit, and one crash without a marker.
