@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/testutil/servers"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
-	"github.com/ackafter/ackafter/internal/testutil/turns"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/turns"
 )
 
 func TestMain(m *testing.M) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/testutil/turns"
+	"github.com/ackafter/ackafter/internal/dev/testutil/turns"
 )
 
 const (

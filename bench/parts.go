@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/testutil/turns"
+	"github.com/ackafter/ackafter/internal/dev/testutil/turns"
 )
 
 // goBenchmark is a Go benchmark that calls turns.Compare. Its contenders are the cases of a contest.

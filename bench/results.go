@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/testutil/turns"
+	"github.com/ackafter/ackafter/internal/dev/testutil/turns"
 )
 
 // heatResult is one element of bench/results.json.

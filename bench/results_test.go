@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ackafter/ackafter/internal/testutil/turns"
+	"github.com/ackafter/ackafter/internal/dev/testutil/turns"
 )
 
 func savedResults(t *testing.T) results {

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
 	"github.com/ackafter/ackafter/internal/link/recovery"
-	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
+	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
 )
 
 var errNoColumn = fmt.Errorf("%w: no such column", consumer.ErrPossibleOutage)

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/idempotency"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 func TestMain(m *testing.M) {

@@ -16,9 +16,9 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 // requireAtWork requires that the runner handles new messages and is not paused.

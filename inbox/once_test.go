@@ -15,7 +15,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/runtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/runtest"
 )
 
 // once claims a message in a transaction of its own, and records an effect if it is new.

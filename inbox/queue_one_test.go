@@ -10,7 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/runtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/runtest"
 )
 
 const namedAccounts = "create table %s.accounts as select unnest(array['one', 'two', 'two']) as id, 0 as balance"

@@ -11,10 +11,10 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/dev/testutil/exampletest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
 	"github.com/ackafter/ackafter/internal/link/recovery"
-	"github.com/ackafter/ackafter/internal/testutil/exampletest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 // planFixture retries on one connection, in a table whose statistics change only when the test says so.

@@ -11,9 +11,9 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/shared/txguard"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
 // onCommit makes COMMIT run a PL/pgSQL statement for each new row of table.

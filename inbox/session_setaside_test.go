@@ -17,10 +17,10 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
 	"github.com/ackafter/ackafter/internal/link/recovery"
 	"github.com/ackafter/ackafter/internal/shared/txguard"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/stubinbox"
 )
 
 const forGood = -1

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/operatortest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
 )
 
 func TestBulkDiscardAffectsOnlyWhatWasConfirmed(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/operatortest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
 )
 
 // localDestination is a dispatcher and the consumer to which it hands its events.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/brokers/brokertest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/storedtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/storedtest"
 )
 
 func TestStoredMessageReadsLikeALiveOne(t *testing.T) {

@@ -11,13 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
+	"github.com/ackafter/ackafter/internal/dev/testutil/fleet"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/porttest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 	"github.com/ackafter/ackafter/internal/operator/status"
-	"github.com/ackafter/ackafter/internal/testutil/fleet"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/porttest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
 	"github.com/ackafter/ackafter/workers"
 )
 

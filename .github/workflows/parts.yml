@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # A test of internal/cmd/suite checks that the patterns select each package once.
+        # A test of internal/dev/cmd/suite checks that the patterns select each package once.
         packages:
           - '^(bench|brokers)'
           - '^(cmd|consumer|examples|failures)'

@@ -13,8 +13,8 @@ import (
 
 	"github.com/ackafter/ackafter/bench/internal/latency"
 	"github.com/ackafter/ackafter/idempotency"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/turns"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/turns"
 )
 
 const tenant, operation = "alice", "pay"

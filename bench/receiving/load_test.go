@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/testutil/turns"
+	"github.com/ackafter/ackafter/internal/dev/testutil/turns"
 )
 
 const rounds = 20

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/rewindtest"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/rewindtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 func committingEvery(interval time.Duration) rewindtest.NewSource {

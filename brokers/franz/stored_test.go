@@ -5,8 +5,8 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/brokertest"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/storedtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/storedtest"
 )
 
 func TestStoredMessageReadsLikeALiveOne(t *testing.T) {

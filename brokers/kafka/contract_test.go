@@ -7,8 +7,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/brokers/brokertest"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 func TestMain(m *testing.M) {

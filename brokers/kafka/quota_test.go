@@ -9,7 +9,7 @@ import (
 
 	kafkago "github.com/segmentio/kafka-go"
 
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 )
 
 // Throttling by a quota is not a failure and must not cause a reconnect loop.

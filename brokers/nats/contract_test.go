@@ -11,7 +11,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/nats"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
-	"github.com/ackafter/ackafter/internal/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/leasetest"
 )
 
 // The leases outlast the suite's timeout, so every redelivery must come from a handover.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/nats"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
-	"github.com/ackafter/ackafter/internal/testutil/leasetest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/porttest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/porttest"
 )
 
 // expireLeases makes the server redeliver the first n messages of the stream.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/nats"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // withholding is a client that sends no event with the body "stuck" until release is closed.

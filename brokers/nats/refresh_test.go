@@ -14,8 +14,8 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/nats"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/leasetest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 func TestWorkerFollowsChangedSettings(t *testing.T) {

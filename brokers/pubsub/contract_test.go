@@ -15,9 +15,9 @@ import (
 	"github.com/ackafter/ackafter/brokers/brokertest"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
-	"github.com/ackafter/ackafter/internal/testutil/leasetest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 // The client does not stop this goroutine when Receive returns.

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/ackafter/ackafter/internal/testutil/leasetest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 )
 
 var emulator = leasetest.Emulator{Start: servers.StartPubSub}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/brokers/brokertest"
-	"github.com/ackafter/ackafter/internal/testutil/storedtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/storedtest"
 )
 
 func TestStoredMessageReadsLikeALiveOne(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/runtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/runtest"
 )
 
 func TestMuxDoesNotSkipMessagesWhoseLoopSetsNoType(t *testing.T) {

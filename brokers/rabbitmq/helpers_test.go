@@ -12,8 +12,8 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 const limit = 30 * time.Second

@@ -20,8 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/leasetest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/leasetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 )
 
 var elasticMQ = leasetest.Emulator{Start: servers.StartElasticMQ}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/brokertest"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/storedtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/storedtest"
 )
 
 func TestStoredMessageReadsLikeALiveOne(t *testing.T) {

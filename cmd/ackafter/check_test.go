@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 // A check that ignored such a --group would pass without having read any offset.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 )
 
 // runInShell runs a shell in a directory that has the file body.json. The test binary is on its PATH as ackafter.

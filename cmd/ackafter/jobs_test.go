@@ -14,9 +14,9 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 	service "github.com/ackafter/ackafter/internal/operator/status"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // lastNight is half a day ago, so a nightly job has no tick while the tests run.

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/link/recovery"
-	"github.com/ackafter/ackafter/internal/testutil/operatortest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
 func TestMessageTellsAnOutageFromAPostponement(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/operatortest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 func TestRetryOfSeveralIDsReportsEach(t *testing.T) {

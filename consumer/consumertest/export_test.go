@@ -3,7 +3,7 @@ package consumertest
 import (
 	"slices"
 
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 // AllBut returns a Case.Except that skips all faults but the given ones. A full run skips none.

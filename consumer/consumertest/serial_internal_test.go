@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/sandbox"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
 // Such a retry would fail a correct handler only sometimes, so this test checks that none is scheduled.

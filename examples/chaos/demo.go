@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/ackafter/ackafter/internal/testutil/drill"
+	"github.com/ackafter/ackafter/internal/dev/testutil/drill"
 )
 
 // demo runs the two controls, which are expected to fail, at a fifth of the size, and then the real drill.

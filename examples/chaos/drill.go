@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/testutil/checkout"
-	"github.com/ackafter/ackafter/internal/testutil/drill"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/checkout"
+	"github.com/ackafter/ackafter/internal/dev/testutil/drill"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 )
 
 // run is the state of one drill.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/ackafter/ackafter/internal/testutil/drill"
+	"github.com/ackafter/ackafter/internal/dev/testutil/drill"
 )
 
 // dispatchers is how many processes publish the outbox.

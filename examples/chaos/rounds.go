@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/testutil/drill"
+	"github.com/ackafter/ackafter/internal/dev/testutil/drill"
 )
 
 // Timeouts for steps that normally take milliseconds.

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/examples/internal/child"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 func TestMain(m *testing.M) {

@@ -17,7 +17,7 @@ import (
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/idempotency/ginkeys"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/operation"
 	"github.com/ackafter/ackafter/steps"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/idempotency/idempotencytest"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 // The function's request has no idempotency key, which would be a defect in the handler itself.

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/exampletest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/exampletest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 func TestSlowMigrateIsNotBlamedOnSetup(t *testing.T) {

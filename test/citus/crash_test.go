@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/runtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/runtest"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 	"github.com/ackafter/ackafter/outbox"
 )

@@ -3,7 +3,7 @@ package compat
 import (
 	"testing"
 
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 func TestMain(m *testing.M) {

@@ -12,7 +12,7 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // The old worker has recognized duplicates by the highest sequence number, and has processed number 1.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // A queueMove is a service that follows "Replacing a queue" of docs/rabbitmq.md. It has one producer that publishes to an

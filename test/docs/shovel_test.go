@@ -20,8 +20,8 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 )
 
 func TestShovelReturnsDeadLettersWithTheirRoutingKeys(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/subprocess"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/subprocess"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 // The variables that make the test binary run cachingService.

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 // The worker runs in a child process, so that other tests do not affect its heap.

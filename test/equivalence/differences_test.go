@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/equivalence"
+	"github.com/ackafter/ackafter/internal/dev/testutil/equivalence"
 )
 
 // differenceCases are the handlers that docs/scaling.md#what-differs-in-a-batch warns of.

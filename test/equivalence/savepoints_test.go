@@ -7,7 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/testutil/equivalence"
+	"github.com/ackafter/ackafter/internal/dev/testutil/equivalence"
 )
 
 // savepointCases reject payments for a reason of their own.

@@ -7,7 +7,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/brokertest"
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/storedtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/storedtest"
 )
 
 // The memory broker keeps a time's nanoseconds and zone. Each other source has this test in its own package.

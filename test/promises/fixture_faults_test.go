@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // point is a moment in a worker's transaction. A trigger injects the faults there, so the library needs no hook for tests.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/porttest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/porttest"
 )
 
 // useHTTP gives the workers an address to listen on, one at a time, and returns its URL.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 func TestOrderPerKey(t *testing.T) {

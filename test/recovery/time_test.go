@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 

@@ -16,10 +16,10 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/link/replay"
 	operations "github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/webhook"
 )

@@ -13,10 +13,10 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/subprocess"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/subprocess"
 )
 
 // A gapCause leaves the group's offset after the messages of a gap, while the consumer billing is stopped.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 	"github.com/ackafter/ackafter/outbox"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
-	"github.com/ackafter/ackafter/internal/testutil/servicetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servicetest"
 )
 
 // copyShard runs the page's commands.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/amqpmock"
+	"github.com/ackafter/ackafter/internal/dev/testutil/amqpmock"
 	"github.com/ackafter/ackafter/outbox"
 )
 

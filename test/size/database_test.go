@@ -11,10 +11,10 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 	"github.com/ackafter/ackafter/internal/link/replay"
 	"github.com/ackafter/ackafter/internal/shared/timeline"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
 	"github.com/ackafter/ackafter/migrations"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/subprocess"
+	"github.com/ackafter/ackafter/internal/dev/testutil/subprocess"
 )
 
 // With about fifty records for each discarded message, the planner prefers hashing all records to a lookup for each message.

@@ -5,8 +5,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ackafter/ackafter/internal/testutil/subprocess"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/subprocess"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ackafter/ackafter/internal/testutil/drill"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/drill"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 // TestMain lets the test binary also act as a worker process.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/drill"
+	"github.com/ackafter/ackafter/internal/dev/testutil/drill"
 )
 
 func TestFaults(t *testing.T) {

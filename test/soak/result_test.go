@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/testutil/drill"
+	"github.com/ackafter/ackafter/internal/dev/testutil/drill"
 )
 
 // Report is the result of a soak test.

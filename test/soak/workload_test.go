@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/testutil/drill"
+	"github.com/ackafter/ackafter/internal/dev/testutil/drill"
 )
 
 const (

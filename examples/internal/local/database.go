@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/ackafter/ackafter/internal/testutil/checkout"
-	"github.com/ackafter/ackafter/internal/testutil/embeddedpg"
+	"github.com/ackafter/ackafter/internal/dev/testutil/checkout"
+	"github.com/ackafter/ackafter/internal/dev/testutil/embeddedpg"
 )
 
 // Database returns the URL of a PostgreSQL server: DATABASE_URL if set, else the server of `make

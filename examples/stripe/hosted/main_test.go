@@ -3,8 +3,8 @@ package main
 import (
 	"testing"
 
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 // TestMain adapts the tests that users copy to this repository, whose tests start their own server.

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 	"github.com/ackafter/ackafter/internal/shared/horizon"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
 )
 
 // fixture has a daily job whose last tick was half a day ago, which is older than its CatchUp.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/ackafter/ackafter/consumer/consumertest"
 	"github.com/ackafter/ackafter/idempotency/idempotencytest"
-	"github.com/ackafter/ackafter/internal/testutil/exampletest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/exampletest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 func TestBothKitsWarnOfATableOutsideTheTest(t *testing.T) {

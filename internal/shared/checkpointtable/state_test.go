@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/link/checkpoint"
 	"github.com/ackafter/ackafter/internal/shared/checkpointtable"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
 )
 
 // The transitions are SQL, and the states are decoded in Go, so this test keeps the two in agreement.

@@ -10,10 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/inbox"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 	"github.com/ackafter/ackafter/internal/link/checkpoint"
 	"github.com/ackafter/ackafter/internal/shared/checkpointtable"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
 )
 
 // A worker can stop between storing a checkpoint and committing it. The replay then never advances that checkpoint.

@@ -14,9 +14,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 	"github.com/ackafter/ackafter/internal/shared/txguard"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 func TestMain(m *testing.M) {

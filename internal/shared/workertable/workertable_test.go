@@ -13,12 +13,12 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 	"github.com/ackafter/ackafter/internal/link/heartbeat"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
 )
 
 func beat(id, state string) heartbeat.Beat {

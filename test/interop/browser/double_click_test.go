@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/operatortest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // setAsidePayments stores the payments pay-1 to pay-n, which succeed in a retry.

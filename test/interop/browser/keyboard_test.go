@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/operatortest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
 )
 
 // tabTo presses Tab until the focused element begins with text or has that name, and returns the number of presses.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/operatortest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
 )
 
 // listLayout measures the error and the body of each row, and the rows and table that contain them.

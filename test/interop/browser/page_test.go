@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/operatortest"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 // The cases share one tab, since starting it costs more than they do.

@@ -27,7 +27,7 @@ import (
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/idempotency/echokeys"
 	"github.com/ackafter/ackafter/idempotency/ginkeys"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 // outcome is one way for a handler of type H to end after it has made its change.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/brokers/kafka"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 )
 
 // Kafka deletes the offsets of a group that has been stopped for a week. The deduplication records have expired too.

@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/servers"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 )
 
 // TestClusterPublishing runs trials on three real brokers for ACKAFTER_PUBLISHING, which is a duration.

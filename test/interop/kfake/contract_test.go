@@ -7,7 +7,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ackafter/ackafter/brokers/brokertest"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 )
 
 func TestMain(m *testing.M) {

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // The first broker has frozen: it accepts connections, and never answers. The

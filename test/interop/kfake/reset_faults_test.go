@@ -14,7 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 )
 
 // faultTime is long enough for the source to believe that an offset is out of range.

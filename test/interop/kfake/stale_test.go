@@ -13,8 +13,8 @@ import (
 	"github.com/ackafter/ackafter/brokers/franz"
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/kafkatest"
-	"github.com/ackafter/ackafter/internal/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // The replica never gets the message, and reports no error. The leader names it only once.

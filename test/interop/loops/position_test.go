@@ -8,7 +8,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/push"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 // Each loop reads the whole topic in a group of its own, and must derive the IDs that the first has stored.

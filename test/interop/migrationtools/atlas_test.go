@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/servicetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servicetest"
 )
 
 // The tests of this file call the Go packages behind the atlas command, which is not run here.

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/ackafter/ackafter/internal/testutil/servicetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servicetest"
 )
 
 // golang-migrate reads the next file ahead, and leaves that goroutine behind when a file fails.

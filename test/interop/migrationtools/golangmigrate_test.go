@@ -12,7 +12,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/testutil/servicetest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/servicetest"
 )
 
 // newMigrate returns a migrator that closes db with itself.

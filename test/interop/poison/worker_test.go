@@ -16,7 +16,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/franz"
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/testutil/testmain"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 // workerVariable passes a worker to a child process.

@@ -8,8 +8,8 @@ import (
 
 	"gorm.io/gorm"
 
-	"github.com/ackafter/ackafter/internal/testutil/equivalence"
-	"github.com/ackafter/ackafter/internal/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/equivalence"
+	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
 // journalEntry refuses the entry "1" after its row was inserted.
