@@ -67,6 +67,29 @@ func (files tree) edit(t *testing.T, e edit, check func(name string, s span)) {
 	}
 }
 
+// internalImport matches the import path of a package below internal, and captures its directory.
+var internalImport = regexp.MustCompile(`"` + regexp.QuoteMeta(modulePath) + `/(internal/[\w/]+)"`)
+
+// followMoves changes the previous release's imports of internal packages that have moved and kept their names.
+func (files tree) followMoves() {
+	exists := map[string]bool{}
+	byName := map[string]string{}
+	for _, name := range files.names() {
+		if dir := path.Dir(name); isLibrary(name) && strings.HasPrefix(name, "internal/") {
+			exists[dir] = true
+			byName[path.Base(dir)] = dir
+		}
+	}
+	for _, f := range files {
+		for _, imported := range internalImport.FindAllStringSubmatch(f.text, -1) {
+			dir := imported[1]
+			if moved, found := byName[path.Base(dir)]; found && !exists[dir] {
+				f.text = strings.ReplaceAll(f.text, imported[0], `"`+modulePath+"/"+moved+`"`)
+			}
+		}
+	}
+}
+
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // upgradeSteps returns the first section of a changelog whose heading begins with "Upgrading from", or "".

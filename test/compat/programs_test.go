@@ -82,6 +82,7 @@ func upgraded(t *testing.T) tree {
 	t.Helper()
 	files := readTree(t, archive(t, previous), func(name string) bool { return !isLibrary(name) })
 	maps.Copy(files, readTree(t, os.DirFS(root), isLibrary))
+	files.followMoves()
 	files.markBlocks(t)
 	changelog, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
 	require.NoError(t, err)
