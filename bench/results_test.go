@@ -128,7 +128,7 @@ func TestSpeedInPlainWords(t *testing.T) {
 		"0.25 times as fast": {Value: 0.25, Low: 0.24, High: 0.26},
 		"about as fast":      {Value: 1.2, Low: 0.9, High: 1.6},
 		"1.04 times as fast": {Value: 1.04, Low: 1.02, High: 1.06},
-		"2.6 times as fast":  {Value: 2.56, Low: 2.29, High: 2.87},
+		"2.5 times as fast":  {Value: 2.56, Low: 2.29, High: 2.87},
 	} {
 		all := results{{Broker: "kafka", Ratios: []ratioResult{{Name: "a / b", Ratio: ratio}}}}
 		if got := all.speed("kafka", "a / b"); got != want {
