@@ -14,7 +14,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
-// This file has the blocks of "One replica is too slow, and you need order" in docs/rabbitmq.md.
+// This file has the blocks of "One replica is too slow, and you need order" in docs/rabbitmq-runbook.md.
 
 func publishAsDocumented(app *ackafter.App, url, exchange string, queueCount int) error {
 	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{

@@ -25,17 +25,20 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
-// The files moving_*_test.go follow each decision of this page, with its code and a real broker.
-const movingPage = "docs/existing-service.md"
+// The files moving_*_test.go follow each decision of these pages, with its code and a real broker.
+const (
+	movingPage   = "docs/existing-service.md"
+	messagesPage = "docs/messages.md"
+)
 
 // A table's code is not a block, so TestGoBlocksCompile does not see it. A file has a test for a row if it
 // quotes the row's first cell. The row's code must follow, before the next such quotation.
 func TestEveryDecisionHasATestWithItsCode(t *testing.T) {
 	t.Parallel()
 	setting := regexp.MustCompile("`(c\\.\\w+ = [^`]+|\\w+: [^`]+)`")
-	for heading, file := range map[string]string{"The ID": "moving_id_test.go", "The order": "moving_order_test.go"} {
+	for heading, file := range map[string]string{"Choosing the ID": "moving_id_test.go", "Choosing a key": "moving_order_test.go"} {
 		source := page(t, "test/docs/"+file)
-		rows := tableOf(t, heading)
+		rows := tableOf(t, messagesPage, heading)
 		var starts []int
 		for _, row := range rows {
 			start := strings.Index(source, strconv.Quote(row[0]))
@@ -52,10 +55,10 @@ func TestEveryDecisionHasATestWithItsCode(t *testing.T) {
 	}
 }
 
-// tableOf returns the cells of the first table below a heading of movingPage, without its header.
-func tableOf(t *testing.T, heading string) (rows [][]string) {
+// tableOf returns the cells of the first table below a heading of a page, without its header.
+func tableOf(t *testing.T, path, heading string) (rows [][]string) {
 	t.Helper()
-	_, section, found := strings.Cut(page(t, movingPage), "# "+heading+"\n")
+	_, section, found := strings.Cut(page(t, path), "# "+heading+"\n")
 	require.True(t, found, heading)
 	_, table, found := strings.Cut(section, "---|\n")
 	require.True(t, found, heading)

@@ -17,7 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
-// A queueMove is a service that follows "Replacing a queue" of docs/rabbitmq.md. It has one producer that publishes to an
+// A queueMove is a service that follows "Replacing a queue" of docs/rabbitmq-runbook.md. It has one producer that publishes to an
 // exchange, and one that publishes by the queue's name. They publish after every step, and all messages have one key.
 type queueMove struct {
 	service

@@ -57,7 +57,7 @@ func TestShovelReturnsDeadLettersWithTheirRoutingKeys(t *testing.T) {
 	repair()
 
 	sh := shell{t, dir}
-	commands := blocksOf(t, "docs/rabbitmq.md", "Replaying messages", "sh")[0]
+	commands := blocksOf(t, "docs/rabbitmq-runbook.md", "Replaying messages", "sh")[0]
 	environment := rabbitMQToolsEnvironment(t, dir)
 	runCommands := func() error {
 		c := sh.run(commands, environment...)

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	matrixPage  = "../../docs/rules.md"
+	matrixPage  = "../../docs/contributing/rules.md"
 	matrixBegin = "<!-- begin generated: go generate ./test/e2e -->\n"
 	matrixEnd   = "<!-- end generated -->\n"
 )

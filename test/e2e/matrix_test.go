@@ -10,7 +10,7 @@ import (
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 )
 
-// The outcomes of a message after a crash, as defined in docs/rules.md.
+// The outcomes of a message after a crash, as defined in docs/contributing/rules.md.
 const (
 	becomesNew       = "new"
 	becomesDuplicate = "duplicate"
@@ -66,7 +66,7 @@ var crashColumns = []crashColumn{
 		"new", "duplicate", "duplicate", "duplicate", "duplicate", "duplicate", "duplicate", "duplicate", "done"}},
 }
 
-// Each cell of the matrix in docs/rules.md holds a worker at the row's point and injects the
+// Each cell of the matrix in docs/contributing/rules.md holds a worker at the row's point and injects the
 // column's fault. All rows of a column share one injection.
 func TestCrashMatrix(t *testing.T) {
 	t.Parallel()

@@ -25,7 +25,7 @@ import (
 	"github.com/ackafter/ackafter/webhook"
 )
 
-// publisherOfTheManual returns the settings of "Sending webhooks" in docs/requests.md.
+// publisherOfTheManual returns the settings of "Sending webhooks" in docs/webhooks.md.
 func publisherOfTheManual(app *ackafter.App, notifyOnce, disable func(context.Context, string)) webhook.PublisherConfig {
 	return webhook.PublisherConfig{
 		Lookup: func(ctx context.Context, m *consumer.Message) (to webhook.Receiver, err error) {
@@ -51,7 +51,7 @@ func TestManualPrintsTheSimulatedPublisher(t *testing.T) {
 		require.NoError(t, err)
 		return strings.Fields(regexp.MustCompile(`(?s)webhook\.PublisherConfig\{\n.*?\},\n\t?\}`).FindString(string(text)))
 	}
-	printed := settingsIn("../../docs/requests.md")
+	printed := settingsIn("../../docs/webhooks.md")
 	require.NotEmpty(t, printed)
 	require.Equal(t, settingsIn("receiver_outage_test.go"), printed)
 }

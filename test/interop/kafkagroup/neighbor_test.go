@@ -21,7 +21,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
-// neighborsSessionTimeout is the value that "Other programs in the group" in docs/kafka.md advises.
+// neighborsSessionTimeout is the value that "Other programs in the group" in docs/kafka-runbook.md advises.
 const neighborsSessionTimeout = 30 * time.Second
 
 // startBesideKafkaGo starts an app on one topic, and a kafka-go reader with its defaults on another, in one group.

@@ -30,7 +30,7 @@ func openDirectory(format, path string) (migrate.Dir, error) {
 
 func TestAtlas(t *testing.T) {
 	t.Parallel()
-	format := inGuide(t, `\?format=([\w-]+)`)
+	format := inPage(t, "../migrations/doc.go", `\?format=([\w-]+)`)
 	up := func(ctx context.Context, db *sql.DB, files fs.FS, _ string) error {
 		path := t.TempDir()
 		if err := os.CopyFS(path, files); err != nil {

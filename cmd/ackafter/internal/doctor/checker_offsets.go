@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	offsetsGuide = "docs/kafka.md#checking-the-offsets"
+	offsetsGuide = "docs/kafka-runbook.md#checking-the-offsets"
 	startDecides = "workers would apply the whole history, or skip it with StartLast"
 )
 

@@ -2,7 +2,7 @@ package main
 
 import "slices"
 
-// mutants breaks each promise of docs/guarantees.md and each rule of docs/rules.md in the code that upholds it.
+// mutants breaks each promise of docs/guarantees.md and each rule of docs/contributing/rules.md in the code that upholds it.
 var mutants = slices.Concat(
 	afterCommitMutants,
 	appMutants,
