@@ -38,7 +38,7 @@ var ErrUnknownOrder = errors.New("this subscriber has deduplication records from
 	"also for the stored messages that `ackafter failures` lists")
 
 // record replaces the subscriber's recorded horizon, and returns when it first ran. That time is
-// known only if the subscriber had neither a row here nor a deduplication record when it started.
+// known only if the subscriber had no row here when it started, and nowIfNew found no trace of it.
 // A row without the time errs on the side of late messages.
 func record(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) (time.Time, error) {
 	horizons := pgx.Identifier{schema, "horizons"}.Sanitize()
@@ -46,9 +46,7 @@ func record(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) (tim
 	err := tx.QueryRow(ctx, `delete from `+horizons+` where subscriber_id = $1::text returning first_run`,
 		pgx.QueryExecModeExec, p.Subscriber).Scan(&firstRun)
 	if errors.Is(err, pgx.ErrNoRows) {
-		records := pgx.Identifier{schema, "processed_messages"}.Sanitize()
-		err = tx.QueryRow(ctx, `select case when (select min(message_id) from `+records+` where subscriber_id = $1::text) is null then now() end`,
-			pgx.QueryExecModeExec, p.Subscriber).Scan(&firstRun)
+		firstRun, err = nowIfNew(ctx, tx, schema, p.Subscriber)
 		if err == nil && !firstRun.Valid && p.KeepOrder && p.MinKeep == 0 {
 			err = ErrUnknownOrder
 		}
@@ -59,4 +57,15 @@ func record(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) (tim
 	_, err = tx.Exec(ctx, `insert into `+horizons+` (subscriber_id, horizon, first_run) values ($1::text, $2::interval, $3::timestamptz)`,
 		pgx.QueryExecModeExec, p.Subscriber, p.MinKeep, firstRun)
 	return firstRun.Time, err
+}
+
+// nowIfNew returns the current time, or null if the subscriber has a deduplication record or has lost one. An app's
+// cleaner starts beside its runner, and can delete the last record first. It then raises the subscriber's own cutoff.
+func nowIfNew(ctx context.Context, tx pgx.Tx, schema, subscriber string) (now pgtype.Timestamptz, err error) {
+	records := pgx.Identifier{schema, "processed_messages"}.Sanitize()
+	retention := pgx.Identifier{schema, "retention"}.Sanitize()
+	err = tx.QueryRow(ctx, `select case when (select min(message_id) from `+records+` where subscriber_id = $1::text) is null
+	and (select deleted_before from `+retention+` where kind = '`+SubscriberPrefix+`' || $1::text) is null then now() end`,
+		pgx.QueryExecModeExec, subscriber).Scan(&now)
+	return now, err
 }
