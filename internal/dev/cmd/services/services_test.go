@@ -299,11 +299,10 @@ func TestUsageErrors(t *testing.T) {
 
 func TestCheckoutFromAnotherModule(t *testing.T) {
 	t.Parallel()
-	here, err := filepath.Abs(".")
+	root, err := filepath.Abs("../../../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	root := filepath.Dir(filepath.Dir(filepath.Dir(here)))
 	elsewhere := t.TempDir()
 	if got, err := findCheckout(elsewhere, filepath.Join(root, "bin", "services")); got != root || err != nil {
 		t.Errorf("checkout = %q, %v; want %q", got, err, root)
