@@ -98,6 +98,7 @@ func testKafkaCutLink(t *testing.T, c *servers.KafkaCluster) {
 	follower := (leader + 1) % len(c.Nodes)
 	source, publisher := kafkaClients(t, c, func(config *kafka.Config) { config.Rack = c.Rack(follower) })
 	l := startLoad(t, publisher)
+	l.noRewind = true // or the next test, which has this group and a new schema, would look like a lost database
 	l.startWorker(source, consumer.HeaderID(kafka.HeaderID))
 	l.awaitRound(1)
 	l.awaitRound(l.rounds.Load() + 3)
