@@ -8,16 +8,16 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/ackafter/ackafter/internal/util/jsontext"
+	"github.com/ackafter/ackafter/internal/util/jsonbytes"
 )
 
 // storedField is a value of an AMQP table or array, with its type. Numbers are text, since JSON
 // has no NaN and its readers round large integers.
 type storedField struct {
-	Name   jsontext.String `json:"name,omitempty"`
-	Type   string          `json:"type"`
-	Value  jsontext.String `json:"value,omitempty"`
-	Fields []storedField   `json:"fields,omitempty"`
+	Name   jsonbytes.String `json:"name,omitempty"`
+	Type   string           `json:"type"`
+	Value  jsonbytes.String `json:"value,omitempty"`
+	Fields []storedField    `json:"fields,omitempty"`
 }
 
 // maxStoredDepth keeps the JSON within what PostgreSQL parses. A header that is nested deeper
@@ -28,7 +28,7 @@ func storeTable(t amqp.Table, depth int) []storedField {
 	var fields []storedField
 	for _, name := range slices.Sorted(maps.Keys(t)) {
 		f := storeValue(t[name], depth)
-		f.Name = jsontext.String(name)
+		f.Name = jsonbytes.String(name)
 		fields = append(fields, f)
 	}
 	return fields
@@ -39,7 +39,7 @@ func storeValue(v any, depth int) storedField {
 		return storedField{Type: "void"}
 	}
 	scalar := func(typ string, value ...any) storedField {
-		return storedField{Type: typ, Value: jsontext.String(fmt.Sprint(value...))}
+		return storedField{Type: typ, Value: jsonbytes.String(fmt.Sprint(value...))}
 	}
 	switch v := v.(type) {
 	case amqp.Table:

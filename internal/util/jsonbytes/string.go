@@ -1,5 +1,5 @@
-// Package jsontext encodes arbitrary bytes as readable JSON that PostgreSQL can store.
-package jsontext
+// Package jsonbytes encodes arbitrary bytes as readable JSON that PostgreSQL can store.
+package jsonbytes
 
 import (
 	"bytes"
