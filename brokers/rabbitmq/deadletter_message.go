@@ -157,8 +157,8 @@ func shortStringOrEmpty(s string) string {
 // queueOf returns the queue in a Message.Position, or "" if another broker set the position.
 func queueOf(position string) string {
 	rest, ok := strings.CutPrefix(position, "queue ")
-	if i := strings.LastIndex(rest, " #"); ok && i >= 0 {
-		return rest[:i]
+	if queue, _, found := strings.CutLast(rest, " #"); ok && found {
+		return queue
 	}
 	return ""
 }

@@ -142,11 +142,11 @@ func encodeLogEnd(end int64) string { return logEndPrefix + strconv.FormatInt(en
 
 // decodeLogEnd returns the offset with which note ends, or -1.
 func decodeLogEnd(note string) int64 {
-	start := strings.LastIndex(note, logEndPrefix)
-	if start < 0 {
+	_, text, found := strings.CutLast(note, logEndPrefix)
+	if !found {
 		return -1
 	}
-	end, err := strconv.ParseInt(note[start+len(logEndPrefix):], 10, 64)
+	end, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
 		return -1
 	}

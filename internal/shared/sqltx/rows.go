@@ -34,7 +34,7 @@ var binaryColumns = pgx.QueryResultFormatsByOID{
 
 const binary = pgx.BinaryFormatCode
 
-// rows must not implement driver.RowsColumnScanner of Go 1.27, because bun 1.2 then deadlocks when it scans into a map.
+// rows must not implement driver.RowsColumnScanner, because bun 1.2 then deadlocks when it scans into a map.
 type rows struct {
 	conn       *conn
 	result     pgx.Rows

@@ -131,8 +131,7 @@ func sendQueued(ctx context.Context, conn *pgx.Conn, queued []queuedStatement) (
 // pgx has no method for that, but invalidates the statement of any failed query. This query always fails before it
 // is sent, because no SQL has a parameter with an empty name.
 func invalidateUnsent(ctx context.Context, conn *pgx.Conn, err error) {
-	var unsent pgx.ErrPreprocessingBatch
-	if errors.As(err, &unsent) {
+	if unsent, ok := errors.AsType[pgx.ErrPreprocessingBatch](err); ok {
 		rows, _ := conn.Query(ctx, unsent.SQL(), pgx.StrictNamedArgs{"": nil})
 		rows.Close()
 	}

@@ -27,8 +27,7 @@ func TestTimerAppliesEachContextsOwnDeadline(t *testing.T) {
 			ends, ok := ctx.Deadline()
 			require.True(t, ok)
 			require.Equal(t, time.Now().Add(step.limit), ends)
-			time.Sleep(step.work)
-			synctest.Wait()
+			synctest.Sleep(step.work)
 			require.NoError(t, ctx.Err())
 			if step.work == 0 {
 				<-ctx.Done()

@@ -152,8 +152,7 @@ func freePort() (string, error) {
 func (p *provider) compose(ctx context.Context, project string, args ...string) (string, error) {
 	args = append([]string{"compose", "--project-name", project, "--file", filepath.Join(p.root, "compose.yaml")}, args...)
 	output, err := exec.CommandContext(ctx, "docker", args...).Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return "", fmt.Errorf("docker %s: %w: %s", strings.Join(args, " "), err, lastLines(string(exit.Stderr), 5))
 	}
 	if err != nil {

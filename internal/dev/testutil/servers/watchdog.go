@@ -68,8 +68,7 @@ func (w *watchdog) release() error {
 		writeErr = nil // The watchdog has already exited.
 	}
 	waitErr := w.cmd.Wait()
-	var exit *exec.ExitError
-	if errors.As(waitErr, &exit) {
+	if _, ok := errors.AsType[*exec.ExitError](waitErr); ok {
 		waitErr = nil // How it ended does not matter.
 	}
 	return errors.Join(writeErr, waitErr)
