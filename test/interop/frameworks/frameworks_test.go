@@ -8,7 +8,8 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
 	"github.com/gin-gonic/gin"
 	"github.com/go-chi/chi/v5"
 	"github.com/jackc/pgx/v5"
@@ -67,44 +68,61 @@ func TestGin(t *testing.T) {
 	s.exercise(t, router)
 }
 
+// payProcedure describes a procedure as connect's generator would.
+var payProcedure = connect.Spec{StreamType: connect.StreamTypeUnary, Procedure: "/shop.v1.Shop/Pay"}
+
+// connectHandler serves payProcedure with pay.
+func connectHandler(pay func(ctx context.Context, to string) (string, error)) http.Handler {
+	server := connect.NewServer()
+	server.Register(connect.Method{Spec: payProcedure, Handler: func(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+		var to wrapperspb.StringValue
+		if err := stream.Receive(&to); err != nil {
+			return err
+		}
+		answer, err := pay(ctx, to.Value)
+		if err != nil {
+			return connect.NewError(connect.CodeNotFound, err.Error())
+		}
+		return stream.Send(wrapperspb.String(answer))
+	}})
+	mux := http.NewServeMux()
+	connecthttp.Mount(mux, server)
+	return mux
+}
+
 func TestConnect(t *testing.T) {
-	type text = wrapperspb.StringValue
-	const procedure = "/shop.v1.Shop/Pay"
 	s := newShop(t)
-	server := httptest.NewServer(s.keys.Middleware("pay")(connect.NewUnaryHandler(procedure,
-		func(ctx context.Context, r *connect.Request[text]) (*connect.Response[text], error) {
-			answer, err := s.book(ctx, idempotency.FromContext(ctx).Tx, r.Msg.Value)
-			if err != nil {
-				return nil, connect.NewError(connect.CodeNotFound, err)
-			}
-			return connect.NewResponse(wrapperspb.String(answer)), nil
-		})))
+	server := httptest.NewServer(s.keys.Middleware("pay")(connectHandler(func(ctx context.Context, to string) (string, error) {
+		return s.book(ctx, idempotency.FromContext(ctx).Tx, to)
+	})))
 	defer server.Close()
-	pay := func(to string, options ...connect.ClientOption) (*connect.Response[text], error) {
-		r := connect.NewRequest(wrapperspb.String(to))
-		r.Header().Set("Idempotency-Key", "k")
-		return connect.NewClient[text, text](server.Client(), server.URL+procedure, options...).CallUnary(t.Context(), r)
+	pay := func(to string, options ...connecthttp.Option) (answer, replayed string, err error) {
+		ctx, call := connect.NewClientContext(t.Context())
+		call.RequestHeader().Set("Idempotency-Key", "k")
+		client := connect.NewClient(connecthttp.NewTransport(server.Client(), server.URL, options...))
+		var response wrapperspb.StringValue
+		err = client.CallUnary(ctx, payProcedure, wrapperspb.String(to), &response)
+		return response.Value, call.ResponseHeader().Get("Idempotent-Replayed"), err
 	}
 
-	_, err := pay("nobody", connect.WithGRPCWeb())
+	_, _, err := pay("nobody", connecthttp.WithGRPCWeb())
 	require.ErrorContains(t, err, "415")
-	_, err = pay("nobody")
+	_, _, err = pay("nobody")
 	require.Equal(t, connect.CodeNotFound, connect.CodeOf(err))
-	for _, replayed := range []string{"", "true"} {
-		response, err := pay("bob")
+	for _, want := range []string{"", "true"} {
+		answer, replayed, err := pay("bob")
 		require.NoError(t, err)
-		require.Equal(t, "payment 2 to bob", response.Msg.Value)
-		require.Equal(t, replayed, response.Header().Get("Idempotent-Replayed"))
+		require.Equal(t, "payment 2 to bob", answer)
+		require.Equal(t, want, replayed)
 	}
-	_, err = pay("carol")
+	_, _, err = pay("carol")
 	require.Error(t, err)
 	require.Equal(t, 1, s.Int(t, `select count(*) from %s.payments`))
 }
 
 func TestConnectWithAnEmptyAnswer(t *testing.T) {
-	type text = wrapperspb.StringValue
-	h := newShop(t).keys.Middleware("pay")(connect.NewUnaryHandlerSimple("/", func(context.Context, *text) (*text, error) { return &text{}, nil }))
-	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", nil)
+	h := newShop(t).keys.Middleware("pay")(connectHandler(func(context.Context, string) (string, error) { return "", nil }))
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, payProcedure.Procedure, nil)
 	r.Header = http.Header{"Idempotency-Key": {"k"}, "Content-Type": {"application/proto"}}
 	h.ServeHTTP(w, r)
 	require.Equal(t, 200, w.Code)
