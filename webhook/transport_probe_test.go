@@ -86,26 +86,29 @@ func TestUnguardedTransportIsRefusedWithoutConnecting(t *testing.T) {
 }
 
 // A pool whose dial is stopped never gets that connection back, and cannot be closed.
-func TestWrapperThatRecordsTheResultCanConnect(t *testing.T) {
+func TestWrapperThatRecordsItsRequestsCanConnect(t *testing.T) {
 	t.Parallel()
 	server, _ := countingServer(t)
-	result := make(chan error, 1)
+	results := make(chan error, 2)
+	record := func(ctx context.Context) {
+		err := errors.New("the dial has not returned")
+		defer func() { results <- err }()
+		var conn net.Conn
+		conn, err = new(net.Dialer).DialContext(context.WithoutCancel(ctx), "tcp", server.Listener.Addr().String())
+		if err == nil {
+			err = conn.Close()
+		}
+	}
 	recording := transportFunc(func(r *http.Request) (*http.Response, error) {
-		defer func() {
-			err := errors.New("the dial has not returned")
-			defer func() { result <- err }()
-			var conn net.Conn
-			conn, err = new(net.Dialer).DialContext(context.WithoutCancel(r.Context()), "tcp", server.Listener.Addr().String())
-			if err == nil {
-				err = conn.Close()
-			}
-		}()
+		record(r.Context())
+		defer record(r.Context())
 		return allowingLoopback().RoundTrip(r)
 	})
 	p, err := NewPublisher(PublisherConfig{Lookup: lookupOf(server), Transport: recording})
 	require.NoError(t, err)
 	defer p.Close()
-	require.NoError(t, <-result)
+	require.NoError(t, <-results, "before the request")
+	require.NoError(t, <-results, "after the request")
 }
 
 // Guarantee: R10.
