@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -125,4 +126,17 @@ func TestEventWithoutAKeyIsGivenUpAfterThreeDays(t *testing.T) {
 	require.Empty(t, s.published())
 	s.passThreeDays("lost")
 	s.awaitRows(1, "failed_messages where next_attempt_at is null")
+}
+
+// Guarantee: E3.
+func TestRejectedEventHoldsItsKeyUntilItsOwnScheduleEnds(t *testing.T) {
+	s := newFixture(t)
+	s.failWith(failingBody("created", brokers.Rejected(errors.New("too large"))))
+	s.write(slices.Concat(lane("orders", "created", "paid"), lane("mail", "other"))...)
+	s.dispatch(outbox.Config{RetryLater: []time.Duration{time.Hour}})
+	require.Equal(t, []string{"other"}, ids(s.published()))
+
+	s.MustExec(t, `update %s.failed_messages set next_attempt_at = now() where message_id = 'created'`)
+	s.awaitRows(1, "failed_messages")
+	require.Equal(t, []string{"paid"}, ids(s.published()))
 }
