@@ -185,9 +185,26 @@ func TestOnlyAWriteWithAHookOrAnAssociationGetsASavepoint(t *testing.T) {
 	}))
 	require.Zero(t, f.statements.count("savepoint"))
 
-	require.NoError(t, f.handle(func(g *gorm.DB) error { return errors.Join(g.Create(&reviewedNote{}).Error, g.Create(&thread{}).Error) }))
-	require.Equal(t, 2, f.statements.count("savepoint"))
+	require.NoError(t, f.handle(func(g *gorm.DB) error {
+		empty := thread{Text: "a"}
+		return errors.Join(g.Create(&empty).Error, g.Create([]*thread{{}, {}}).Error, g.Model(&empty).Update("text", "b").Error,
+			g.Model(&empty).Updates(note{Text: "c"}).Error, g.Save(&empty).Error, g.Delete(&empty).Error)
+	}))
+	require.Zero(t, f.statements.count("savepoint"), "no value has replies")
 	require.Equal(t, 201, f.Int(t, "select count(*) from %s.notes"))
+
+	answered := func(id int64) *thread { return &thread{ID: id, Replies: []reply{{}}} }
+	for name, write := range map[string]func(*gorm.DB) *gorm.DB{
+		"hook":   func(g *gorm.DB) *gorm.DB { return g.Create(&reviewedNote{}) },
+		"create": func(g *gorm.DB) *gorm.DB { return g.Create(answered(0)) },
+		"slice":  func(g *gorm.DB) *gorm.DB { return g.Create([]*thread{{}, answered(0)}) },
+		"update": func(g *gorm.DB) *gorm.DB { return g.Model(answered(1)).Update("text", "d") },
+		"delete": func(g *gorm.DB) *gorm.DB { return g.Select("Replies").Delete(&thread{ID: 3}) },
+	} {
+		before := f.statements.count("savepoint")
+		require.NoError(t, f.handle(func(g *gorm.DB) error { return write(g).Error }), name)
+		require.Equal(t, before+1, f.statements.count("savepoint"), name)
+	}
 }
 
 func TestTimestampIsReadAsOnTheOwnHandle(t *testing.T) {
