@@ -40,6 +40,11 @@ func TestHandlerGetsAStepOnce(t *testing.T) {
 			o.ErrorContains(err, "used twice")
 			o.NotErrorIs(err, steps.ErrRefused)
 		})
+		run(name+"/after a refusal, with an Input", func(o *order) {
+			err := twice(o, declines, steps.Input(250))
+			o.ErrorContains(err, "its outcome may belong to another item")
+			o.NotErrorIs(err, steps.ErrRefused)
+		})
 		run(name+"/after a timeout", func(o *order) {
 			err := twice(o, losesResponse)
 			o.ErrorContains(err, "after an error")

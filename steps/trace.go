@@ -23,10 +23,13 @@ func (s *step) traced(kind steptrace.Kind, f keyedFunc) keyedFunc {
 		return f
 	}
 	return func(ctx context.Context, key string) (result []byte, err error) {
-		s.tracer.Run(ctx, s.describe(kind, key), func(ctx context.Context) steptrace.Outcome {
+		injected := s.tracer.Run(ctx, s.describe(kind, key), func(ctx context.Context) steptrace.Outcome {
 			result, err = f(ctx, key)
 			return outcomeOf(err)
 		})
+		if injected != nil {
+			return nil, NotSent(injected)
+		}
 		return result, err
 	}
 }

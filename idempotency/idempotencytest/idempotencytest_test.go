@@ -3,7 +3,6 @@ package idempotencytest_test
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -39,7 +38,11 @@ func TestCorrectHandlerWithAnEventAndAStep(t *testing.T) {
 		return e.Keys.Handle("pay", func(tx pgx.Tx, w http.ResponseWriter, r *http.Request) {
 			ctx := r.Context()
 			id, err := steps.Do(ctx, store.FromContext(ctx), "charge", func(context.Context, string) (int32, error) { return charges.Add(1), nil })
-			assert.NoError(t, errors.Join(err, outbox.Write(ctx, tx, outbox.Event{Topic: "paid"})))
+			if err != nil {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+			assert.NoError(t, outbox.Write(ctx, tx, outbox.Event{Topic: "paid"}))
 			pay(tx, w, r)
 			w.Header().Set("Set-Cookie", "a=b")
 			fmt.Fprint(w, id)

@@ -44,5 +44,6 @@ type Tracer interface {
 	// Enter is called when Do or Undo begins.
 	Enter(f Func)
 	// Run runs a function of the user, by calling run. It may skip a lookup, which then finds nothing.
-	Run(ctx context.Context, f Func, run func(context.Context) Outcome)
+	// If it returns an error, it has not called run, and the function fails with that error as if nothing was sent.
+	Run(ctx context.Context, f Func, run func(context.Context) Outcome) error
 }

@@ -1,0 +1,115 @@
+package txguard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+var (
+	// ErrOpenStep marks the error with which an open step prevents a call or the commit.
+	ErrOpenStep = errors.New("no other call and no commit may follow a step without a final outcome")
+	// ErrCallStopped marks that error if it has prevented a call.
+	ErrCallStopped = errors.New("the call was not made")
+)
+
+// openSteps has the steps whose errors keep a transaction from committing. guard.mu protects it.
+type openSteps struct {
+	list    []openStep // in the order of their failures
+	stopped error      // rejects all further calls; the transaction is then rollbackOnly
+}
+
+// StepID identifies a step.
+type StepID struct{ Scope, ScopeID, Name string }
+
+// openStep has failed in this transaction, although its call may have had an effect, or may have one in a retry.
+type openStep struct {
+	id  StepID
+	err error
+}
+
+// commitError returns the error of the oldest open step, or nil.
+func (o *openSteps) commitError() error {
+	if len(o.list) == 0 {
+		return nil
+	}
+	return o.list[0].err
+}
+
+func (o *openSteps) remove(id StepID) {
+	o.list = slices.DeleteFunc(o.list, func(s openStep) bool { return s.id == id })
+}
+
+// whileRunning calls f with the guard locked, unless c is nil or has returned.
+func (c *Caller) whileRunning(f func(*guard)) {
+	if c == nil {
+		return
+	}
+	c.guard.mu.Lock()
+	defer c.guard.mu.Unlock()
+	if c.guard.isTurnOf(c.handler) {
+		f(c.guard)
+	}
+}
+
+// OpenStep makes the step id prevent other calls and the commit with err, which wraps ErrOpenStep. It does nothing if c
+// is nil or has returned.
+func (c *Caller) OpenStep(id StepID, err error) {
+	c.whileRunning(func(g *guard) {
+		g.openSteps.remove(id)
+		g.openSteps.list = append(g.openSteps.list, openStep{id, err})
+	})
+}
+
+// CloseStep reverses OpenStep. An attempt that has failed meanwhile stays failed.
+func (c *Caller) CloseStep(id StepID) {
+	c.whileRunning(func(g *guard) { g.openSteps.remove(id) })
+}
+
+// AdmitCall returns nil if the step id may begin a call. While another step is open, it fails the attempt: a handler
+// that ignores errors would otherwise commit without the call. It returns nil if c is nil or has returned.
+func (c *Caller) AdmitCall(id StepID) (err error) {
+	c.whileRunning(func(g *guard) {
+		other := slices.IndexFunc(g.openSteps.list, func(s openStep) bool { return s.id != id })
+		if other >= 0 {
+			g.stopSteps(fmt.Errorf("%w: %w", ErrCallStopped, g.openSteps.list[other].err))
+		}
+		err = g.openSteps.stopped
+	})
+	return err
+}
+
+// Fail prevents further calls and the commit with err, even if the handler ignores that error. It does nothing if c is nil
+// or has returned.
+func (c *Caller) Fail(err error) {
+	c.whileRunning(func(g *guard) { g.stopSteps(err) })
+}
+
+// stopSteps fails the attempt, and keeps the first cause. The caller holds g.mu.
+func (g *guard) stopSteps(err error) {
+	if g.openSteps.stopped == nil {
+		g.openSteps.stopped = err
+	}
+	if g.rollbackOnly == nil {
+		g.rollbackOnly = err
+	}
+}
+
+// StoppedByStep returns the error with which an open step fails the attempt of ctx, or nil. The test kits call it when
+// the handler has just returned. commits means that the handler has asked for a commit.
+func StoppedByStep(ctx context.Context, commits bool) error {
+	g := guardOf(ctx)
+	if g == nil {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case errors.Is(g.openSteps.stopped, ErrCallStopped):
+		return g.openSteps.stopped
+	case commits && g.openSteps.stopped == nil:
+		return g.openSteps.commitError()
+	}
+	return nil
+}
