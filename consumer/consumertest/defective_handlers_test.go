@@ -430,6 +430,10 @@ end $$`, func(ctx context.Context, tx pgx.Tx, p payment) error {
 		}),
 		[]string{"fault/reordered_across_keys", "WithKey", "to one topic"},
 	},
+	"order within a key of an unordered consumer": {
+		lastVersionWins(true),
+		[]string{"fault/reordered_across_keys", "orders", "not Unordered"},
+	},
 	"order of postponed messages": {
 		orderVersions(anyVersionSQL),
 		[]string{"fault/reordered_across_keys", "orders", "version"},
