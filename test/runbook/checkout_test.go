@@ -131,7 +131,7 @@ func (c *checkout) decide(store *steps.Store) consumer.HandlerFunc[pgx.Tx] {
 	return func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 		orderID := string(m.Key)
 		var status string
-		err := tx.QueryRow(ctx, `select status from orders where id = $1 for no key update`, orderID).Scan(&status)
+		err := tx.QueryRow(ctx, `update orders set status = status where id = $1 returning status`, orderID).Scan(&status)
 		if err != nil || status != "open" {
 			return err
 		}

@@ -102,7 +102,7 @@ func (c *captures) register() {
 func (c *captures) capture(store *steps.Store) consumer.HandlerFunc[pgx.Tx] {
 	return func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 		var status string
-		err := tx.QueryRow(ctx, `select status from orders where id = $1 for no key update`, string(m.Key)).Scan(&status)
+		err := tx.QueryRow(ctx, `update orders set status = status where id = $1 returning status`, string(m.Key)).Scan(&status)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return consumer.Permanent(errors.New("the order does not exist"))
 		}

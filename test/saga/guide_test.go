@@ -31,7 +31,7 @@ type purchase struct{ Order, Item string }
 
 func (s keylessShop) handle(ctx context.Context, tx pgx.Tx, p purchase) error {
 	var status string
-	err := tx.QueryRow(ctx, `select status from orders where id = $1 for no key update`, p.Order).Scan(&status)
+	err := tx.QueryRow(ctx, `update orders set status = status where id = $1 returning status`, p.Order).Scan(&status)
 	if err != nil || status != "open" {
 		return err
 	}

@@ -36,7 +36,7 @@ const (
 // lock reads an order, and locks it until tx ends. Without the lock, each click of a double click would
 // create a page. The error is pgx.ErrNoRows if no order matches.
 func lock(ctx context.Context, tx pgx.Tx, by selector, value string) (order, error) {
-	query := `select id, cents, express, status, coalesce(session, '') from orders where ` + string(by) + ` for update`
+	query := `update orders set status = status where ` + string(by) + ` returning id, cents, express, status, coalesce(session, '')`
 	var o order
 	err := tx.QueryRow(ctx, query, value).Scan(&o.id, &o.cents, &o.express, &o.status, &o.session.id)
 	return o, err

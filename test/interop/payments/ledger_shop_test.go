@@ -52,7 +52,7 @@ func (s *shop) handle(ctx context.Context, tx pgx.Tx, c command) error {
 		return s.refund(ctx, tx, c)
 	}
 	var status string
-	if err := tx.QueryRow(ctx, `select status from orders where id = $1 for no key update`, c.Order).Scan(&status); err != nil {
+	if err := tx.QueryRow(ctx, `update orders set status = status where id = $1 returning status`, c.Order).Scan(&status); err != nil {
 		return err
 	}
 	switch {
@@ -97,7 +97,7 @@ func cancelAndGiveBack(ctx context.Context, tx pgx.Tx, order string) error {
 // refundIfOpen follows "Refunds".
 func (s *shop) refundIfOpen(ctx context.Context, tx pgx.Tx, c command) error {
 	var status string
-	err := tx.QueryRow(ctx, `select status from refunds where id = $1 for no key update`, c.Refund).Scan(&status)
+	err := tx.QueryRow(ctx, `update refunds set status = status where id = $1 returning status`, c.Refund).Scan(&status)
 	if err != nil || status != "open" {
 		return err
 	}
