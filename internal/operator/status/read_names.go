@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/ackafter/ackafter/internal/postgres/skipscan"
 )
 
 // ReadNames is like [ReadWorkers], but lists every subscriber, destination and webhook source that [Read]
@@ -12,13 +14,9 @@ func ReadNames(ctx context.Context, pool *pgxpool.Pool, schema string) (*Status,
 	return read(ctx, pool, schema, (*reader).workers, (*reader).pauses, (*reader).knownSubscribers, (*reader).backlogNames)
 }
 
-// distinctSQL selects the values of the first column of an index, by skipping through that index.
+// distinctSQL selects the values of the first column of an index, in order.
 func distinctSQL(table, column string) string {
-	return `with recursive names (name) as (
-	select min(` + column + `) from {schema}.` + table + `
-	union all
-	select (select min(` + column + `) from {schema}.` + table + ` where ` + column + ` > name) from names where name is not null)
-select name from names where name is not null`
+	return skipscan.SQL("{schema}."+table, column) + " order by name"
 }
 
 const eventDestinationsSQL = `with recursive groups as (

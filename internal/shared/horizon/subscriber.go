@@ -64,7 +64,7 @@ func record(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) (tim
 func nowIfNew(ctx context.Context, tx pgx.Tx, schema, subscriber string) (now pgtype.Timestamptz, err error) {
 	records := pgx.Identifier{schema, "processed_messages"}.Sanitize()
 	retention := pgx.Identifier{schema, "retention"}.Sanitize()
-	err = tx.QueryRow(ctx, `select case when (select min(message_id) from `+records+` where subscriber_id = $1::text) is null
+	err = tx.QueryRow(ctx, `select case when (select max(message_id) from `+records+` where subscriber_id = $1::text) is null
 	and (select deleted_before from `+retention+` where kind = '`+SubscriberPrefix+`' || $1::text) is null then now() end`,
 		pgx.QueryExecModeExec, subscriber).Scan(&now)
 	return now, err
