@@ -72,8 +72,8 @@ func CheckPrivileges(ctx context.Context, db Querier, schema string, needed Gran
 }
 
 // Check returns nil if the role has the needed privileges. If not, the error wraps [ErrPrivileges]
-// and lists the GRANT statements to run. If a table or column is missing, the error says to migrate. Both
-// errors match pgerr.IsConfig.
+// and lists the GRANT statements to run. If a table or column is missing, the error says to migrate. It also
+// rejects an unlogged table to which the role would entrust records or work. All these errors match pgerr.IsConfig.
 //
 // Unlike [Catalog.Allows], Check accepts a privilege on every column in place of that on the table. For
 // update, one column is enough, because that can be all that a statement needs. Check skips a sequence that
@@ -102,7 +102,7 @@ func (c Catalog) Check(needed Grants) error {
 	if len(statements) > 0 {
 		return fmt.Errorf("%w: %s", ErrPrivileges, strings.Join(statements, " "))
 	}
-	return nil
+	return c.checkLogged(needed)
 }
 
 func (c Catalog) canOnColumns(privilege, table string) bool {

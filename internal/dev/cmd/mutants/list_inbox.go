@@ -12,7 +12,7 @@ var inboxMutants = []mutant{
 	{"inbox: shutdown cancels the commit", "inbox/session_commit.go",
 		"(context.WithoutCancel(ctx), limit)", "(ctx, limit)", "./inbox", "Shutdown"},
 	{"inbox: canceled standby wait counts as confirmed", "inbox/session_commit.go",
-		"case s.conn.Held() && pgtx", "case false && pgtx", "./inbox", "CancelledWait"},
+		"s.conn.Pooled); warning != nil", "s.conn.Pooled); warning != nil && false", "./inbox", "CancelledWait"},
 	{"inbox: every delivery is new", "inbox/sql.go",
 		"values ($1::text, $2::text, case", "values ($1::text, $2::text || gen_random_uuid(), case", "./consumer/consumertest", "TestBook$/fault/every_message_twice"},
 	{"inbox: IDs are claimed unsorted", "inbox/sql.go",
