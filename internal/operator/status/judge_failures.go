@@ -63,7 +63,8 @@ func (j *subscriberJudge) failuresArePaused() bool {
 // IDs is reported as blocked instead, because that finding lasts.
 func (j *subscriberJudge) failureRatio() {
 	stopped := slices.ContainsFunc(j.alive(), func(w Worker) bool { return w.LacksIDs && j.isBlocked(w) })
-	if !j.Failing() || j.failuresArePaused() || stopped || j.onlyOneReceiverFails() {
+	reported := j.has(WebhooksUnidentified) && j.SetAside.mostLackIDs()
+	if !j.Failing() || j.failuresArePaused() || stopped || reported || j.onlyOneReceiverFails() {
 		return
 	}
 	all := j.items(Count{N: j.RecentFailed + j.RecentHandled}, "failed", "failed")
@@ -143,7 +144,7 @@ func (j *subscriberJudge) requiresAction(blocked, advice string) {
 	s := j.SetAside
 	level := Warning
 	text := j.items(s.RequireAction, "requires", "require") + " action" + blocked
-	switch reported := j.has(FailureRatio, WorkerBlocked) && j.lacksIDs(); {
+	switch reported := j.has(WebhooksUnidentified) || (j.has(FailureRatio, WorkerBlocked) && j.lacksIDs()); {
 	case reported && s.unidentified == s.RequireAction.N:
 		level = Note
 	case !reported && !j.has(FailureRatio): // which quotes the error itself
