@@ -30,6 +30,19 @@ tests:
       - {eval_time: 12m, expr: <Duration of steps>, exp_samples: [{labels: '{job="shop"}', value: 25}]}
       - {eval_time: 12m, expr: <Duration of handler and commit>, exp_samples: [{labels: '{job="shop", ackafter_subscriber="billing"}', value: 25}]}
 
+  - name: the types of a Mux are separate
+    interval: 1m
+    input_series:
+      - {series: *process, values: 1x20}
+      - {series: 'messaging_process_duration_seconds_count{job="shop", instance="a", ackafter_subscriber="billing"}', values: *burst}
+      - {series: 'messaging_process_duration_seconds_count{job="shop", instance="a", ackafter_subscriber="billing", ackafter_message_type="paid"}', values: *burst}
+      - {series: 'messaging_process_duration_seconds_bucket{job="shop", instance="a", ackafter_subscriber="billing", ackafter_message_type="paid", le="20"}', values: *none}
+      - {series: 'messaging_process_duration_seconds_bucket{job="shop", instance="a", ackafter_subscriber="billing", ackafter_message_type="paid", le="120"}', values: *burst}
+      - {series: 'messaging_process_duration_seconds_bucket{job="shop", instance="a", ackafter_subscriber="billing", ackafter_message_type="paid", le="+Inf"}', values: *burst}
+    promql_expr_test:
+      - {eval_time: 12m, expr: <Handlers by type>, exp_samples: [{labels: &paid '{job="shop", ackafter_subscriber="billing", ackafter_message_type="paid"}', value: 0.5}]}
+      - {eval_time: 12m, expr: <Duration by type>, exp_samples: [{labels: *paid, value: 119}]}
+
   - name: old counts are not new after scrapes have failed
     interval: 1m
     input_series:
