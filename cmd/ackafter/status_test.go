@@ -45,6 +45,19 @@ values ('billing', $1::text, 'runner', $1, 7, $1, now() - interval '1 day', now(
 		host, seen, report.State, string(encoded))
 }
 
+func TestStatusShowsDuplicatesOnceTheyAreMostMessages(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	worker := func(host string, handled, duplicates int64) {
+		s.addWorker(host, "1 min", heartbeat.Report{Sample: heartbeat.Sample{State: "running", Handled: handled, Duplicates: duplicates}})
+	}
+	worker("a", 100, 50)
+	require.NotContains(t, s.run(0, "status"), "Duplicates")
+
+	worker("b", 100, 100)
+	s.requireOutput(0, "status", "billing have skipped 150 of 200 messages (75%)")
+	s.requireOutput(0, "status", "Nothing needs attention")
+}
+
 func TestStatusDistinguishesHowWorkersEnded(t *testing.T) {
 	s := newShell(t, pgtest.New)
 	s.MustExec(t, "insert into %s.processed_messages values ('billing', 'm1', now() - interval '1 hour')")
