@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Guarantee: D10.
+// Guarantee: D11.
 func TestApplyRefusesToHideTheTablesOfARole(t *testing.T) {
 	t.Parallel()
 	for change, refused := range map[string]bool{

@@ -37,7 +37,8 @@ insert into %s.periodic_jobs select 'jobs', unnest('{invoices,poll}'::text[]), n
 	offset := lastNight.Sub(lastNight.Truncate(day))
 	app.Every(ackafter.Periodic{
 		Name: "invoices", Consumer: "jobs", CatchUp: catchUp,
-		Next: func(t time.Time) time.Time { return t.Add(-offset).Truncate(day).Add(day + offset) },
+		Configure: func(c *consumer.Config[pgx.Tx]) { c.Unordered = len(failing) > 0 }, // a tick can then succeed between failed ones
+		Next:      func(t time.Time) time.Time { return t.Add(-offset).Truncate(day).Add(day + offset) },
 		Handler: consumer.JSON(func(ctx context.Context, tx pgx.Tx, tick ackafter.Tick) error {
 			at := tick.At.Format(time.RFC3339)
 			if slices.Contains(failing, at) {

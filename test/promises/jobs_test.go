@@ -62,7 +62,9 @@ func failedTicks(t *testing.T, f *fixture) {
 	poll.Until(t, "a tick is set aside", func() bool { return len(f.setAside()) > 0 })
 
 	bug.end()
+	f.db.MustExec(t, "select pg_sleep(2)") // later ticks become due
 	f.expectTicks(since)
+	require.IsIncreasing(t, f.ledger.entries(), "a tick has overtaken the failed one")
 }
 
 // An hourly job has missed more ticks than one transaction writes. Later it writes some again, as when a clock is set back.

@@ -29,6 +29,7 @@ var mutants = slices.Concat(
 	resultsMutants,
 	retentionMutants,
 	retriesMutants,
+	serviceMutants,
 	statusMutants,
 	stepsMutants,
 	txguardMutants,
