@@ -84,6 +84,8 @@ type hookedSource struct {
 	reached hook
 }
 
+func (s hookedSource) Unwrap() consumer.Source { return s.fullSource }
+
 func (s hookedSource) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
 	return s.fullSource.Run(ctx, func(ctx context.Context, stream consumer.Stream) error {
 		return serve(ctx, hookedStream{stream, s.reached})
