@@ -24,7 +24,8 @@ func (s partitionedSource) ReportLag(report func(topic string, partition int, la
 func TestLagIsUnknownWithoutPartitions(t *testing.T) {
 	t.Parallel()
 	none := func(string) bool { return false }
-	require.Nil(t, lagOf(partitionedSource{}, none))
-	require.Equal(t, &heartbeat.Lag{}, lagOf(partitionedSource{lags: []int64{0}}, none))
-	require.Equal(t, &heartbeat.Lag{Messages: 5}, lagOf(partitionedSource{lags: []int64{2, 3}}, none))
+	require.Nil(t, lagOf(partitionedSource{}, 0, none))
+	require.Equal(t, &heartbeat.Lag{}, lagOf(partitionedSource{lags: []int64{0}}, 1, none))
+	require.Equal(t, &heartbeat.Lag{Messages: 5}, lagOf(partitionedSource{lags: []int64{2, 3}}, 2, none))
+	require.Equal(t, &heartbeat.Lag{Messages: 5, Partial: true}, lagOf(partitionedSource{lags: []int64{2, 3}}, 3, none))
 }

@@ -1,6 +1,10 @@
 package consumer
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/ackafter/ackafter/internal/util/unwrap"
+)
 
 // A queue with a delivery limit deletes a message that it has delivered too often, and each restart uses a delivery of
 // every prefetched message. The runner therefore rescues a message that is near that limit: it stores the message in
@@ -8,6 +12,15 @@ import "errors"
 // because such messages share a batch that has no handler. The prechecks still apply, so a late message stays late.
 
 var errNearLimit = errors.New("the broker would soon delete the message for too many deliveries, so it runs from the database")
+
+// nearLimit asks the source whether its broker may soon delete m.
+func (s *streamState) nearLimit(m *Message) bool {
+	if near := s.brokerQueue.NearLimit; near != nil {
+		return near(m.Raw)
+	}
+	watcher, ok := unwrap.Find[limitWatcher](s.source)
+	return ok && watcher.NearLimit(m)
+}
 
 // rescue marks t, which is near the delivery limit, unless it cannot be stored or is set aside anyway.
 func (f *fetcher) rescue(s *streamState, t *task) {

@@ -35,6 +35,12 @@ func (s *shardStream) RefuseKey() bool {
 	return ok && refuser.RefuseKey()
 }
 
+// NearLimit implements limitWatcher.
+func (s *shardStream) NearLimit(m *Message) bool {
+	watcher, ok := unwrap.Find[limitWatcher](s.split.source)
+	return ok && watcher.NearLimit(m)
+}
+
 func shardSuffix(shard string) string { return " (shard " + shard + ")" }
 
 func (s *shardStream) Next(ctx context.Context, limit int) ([]*Message, error) {

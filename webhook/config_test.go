@@ -26,9 +26,9 @@ func TestKeyOrWorkersNeedBothSettings(t *testing.T) {
 		"unordered workers":           {plan: consumer.Plan{Workers: 2}, want: noKey},
 		"workers, sent in order":      {cfg: Config{SentInOrder: true}, plan: consumer.Plan{Workers: 2, KeepOrder: true}, want: noKey},
 		"a key":                       {cfg: Config{Key: key}, plan: consumer.Plan{Workers: 1, KeepOrder: true}, want: ordered},
-		"the runner's key":            {plan: consumer.Plan{Workers: 1, KeepOrder: true, SetsKey: true}, want: ordered},
+		"the runner's key":            {plan: consumer.Plan{Workers: 1, KeepOrder: true, HasKeyFunction: func() bool { return true }}, want: ordered},
 		"a key, unordered":            {cfg: Config{Key: key}, plan: consumer.Plan{Workers: 2}},
-		"the runner's key, unordered": {plan: consumer.Plan{Workers: 2, SetsKey: true}},
+		"the runner's key, unordered": {plan: consumer.Plan{Workers: 2, HasKeyFunction: func() bool { return true }}},
 		"a key, sent in order":        {cfg: Config{Key: key, SentInOrder: true}, plan: consumer.Plan{Workers: 2, KeepOrder: true}},
 	} {
 		err := newFixture(t, db, c.cfg).Check(t.Context(), c.plan)

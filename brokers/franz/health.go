@@ -9,9 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/ackafter/ackafter/brokers/internal/brokerlog"
+	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // failureMemory is how long a failure is reported. franz-go retries sooner than that, but does not
@@ -35,6 +37,24 @@ func (h *health) record(err error) {
 	isNews := h.problem.Record(failure, remedy(err) != "")
 	if isNews {
 		h.log.Warn("a Kafka request failed; retrying", "error", failure)
+	}
+}
+
+// topicInterval is how often topicLoop sends a request. It is less than failureMemory.
+const topicInterval = 5 * time.Second
+
+// topicLoop reports each configured topic that does not exist, because franz-go silently reads only the others.
+func (s *session) topicLoop(ctx context.Context) {
+	for len(s.settings.topics) > 0 && syncutil.Sleep(ctx, topicInterval) {
+		asking, cancel := context.WithTimeout(ctx, requestTimeout)
+		topics, _, _ := describeTopics(asking, s.client, s.settings.topics) // the fetches report an outage
+		cancel()
+		for _, name := range s.settings.topics {
+			if topics[name].ErrorCode == kerr.UnknownTopicOrPartition.Code {
+				s.health.record(fmt.Errorf("topic %q: %w", name, kerr.UnknownTopicOrPartition))
+				break
+			}
+		}
 	}
 }
 

@@ -81,6 +81,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	var loops sync.WaitGroup
 	loops.Go(func() { s.budget.Run(connected) })
 	loops.Go(func() { s.lagLoop(connected) })
+	loops.Go(func() { s.topicLoop(connected) })
 	loops.Go(func() { s.transactionLoop(connected) })
 	loops.Go(func() { s.commitLoop(connected, ctx.Done()) })
 	for ctx.Err() == nil {

@@ -27,6 +27,9 @@ type history struct {
 	failures  []time.Time // when the latest messages were set aside, oldest first
 	tracker   Tracker
 	outflow   outflowMeter
+
+	steady      Sample // the first one with the current assignment
+	steadySince time.Time
 }
 
 type point struct {
@@ -64,6 +67,7 @@ func (h *history) add(now time.Time, s Sample) Report {
 		r.FailedSeconds = append(r.FailedSeconds, now.Sub(failed).Seconds())
 	}
 	r.Outflow = h.outflow.add(now, s)
+	r.SteadySeconds = h.trackSteady(now, s).Seconds()
 	i := h.indexAt(now.Add(-rateWindow))
 	if elapsed := now.Sub(h.points[i].at); elapsed >= time.Second {
 		r.Rate = float64(s.Handled-h.points[i].handled) / elapsed.Seconds()
@@ -81,6 +85,17 @@ func (h *history) add(now time.Time, s Sample) Report {
 	h.trackBacklog(now, &r)
 	h.activity.DelaySeconds = max(h.activity.DelaySeconds, r.DelaySeconds)
 	return r
+}
+
+// trackSteady returns the duration of Report.SteadySeconds.
+func (h *history) trackSteady(now time.Time, s Sample) time.Duration {
+	sameStreams := s.StreamCount == h.steady.StreamCount && slices.Equal(s.Streams, h.steady.Streams)
+	sameConsumers := s.Consumers == h.steady.Consumers && s.OwnConsumers == h.steady.OwnConsumers
+	if h.steadySince.IsZero() || s.State != h.steady.State || !sameStreams || !sameConsumers {
+		h.steady = s
+		h.steadySince = now
+	}
+	return now.Sub(h.steadySince)
 }
 
 // addFailures records that n messages were set aside.

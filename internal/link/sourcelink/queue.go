@@ -6,6 +6,12 @@ import "context"
 type Queue struct {
 	// NearLimit reports whether the message with the given Raw has been delivered so often that the broker may soon delete it.
 	NearLimit func(raw any) bool
+	// Consumers returns how many consumers the broker has last counted on the queue, or zero if that is unknown, and how many
+	// this stream has.
+	Consumers func() (all, own int)
+	// RefuseRunnerKey is set if the broker keeps only the order of the keys that the source sets. A runner that keeps order
+	// calls it for each message that gets its key from consumer.Config.Key, and leaves that message unsettled.
+	RefuseRunnerKey func()
 }
 
 type queueKey struct{}

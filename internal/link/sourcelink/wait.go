@@ -20,6 +20,9 @@ type Wait struct {
 // Probes reports whether the runner needs its messages to detect the end of w.
 func (w *Wait) Probes() bool { return w != nil && w.Over == nil }
 
+// IsTotalOutage reports whether all messages wait for something that may be available to another worker.
+func (w *Wait) IsTotalOutage() bool { return w.Probes() && !w.Partial }
+
 // WaitReporter returns the current wait, or nil. It is safe for concurrent use and does not block.
 type WaitReporter func() *Wait
 
