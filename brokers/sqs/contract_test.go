@@ -81,6 +81,7 @@ func TestPublisherContract(t *testing.T) {
 					Publisher: newPublisher(t, newClient(t, proxy.Addr())), Topic: q.name, UnknownTopic: "unknown" + suffix,
 					Source:      q.source(Config{}),
 					NoKey:       true, // unusual keys arrive as hashes
+					NoOrder:     !isFIFO(suffix),
 					Features:    brokertest.Features{Type: true, Headers: true, Time: 1, Unordered: !isFIFO(suffix)},
 					Interrupt:   func() func() { proxy.Refuse(); proxy.Cut(); return proxy.Accept },
 					MakeInvalid: func(m *consumer.Message) { m.Body = make([]byte, maxMessageBytes) },

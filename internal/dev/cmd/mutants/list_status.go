@@ -1,6 +1,10 @@
 package main
 
 var statusMutants = []mutant{
+	{"status: a rebalance looks like another reader", "internal/operator/status/readers.go",
+		"seconds(w.SteadySeconds) < steadyAfter", "false", "./internal/operator/status", "TestPartitionWithoutAWorker"},
+	{"status: a lag omits partitions", "internal/operator/status/read_workers.go",
+		"s.unread.count > 0 || ", "", "./internal/operator/status", "TestLagThatOmits"},
 	{"status: a shrinking backlog is reported", "internal/operator/status/judge_backlog.go",
 		"case b.trend != heartbeat.Shrinking:", "case true:", "./internal/operator/status", "TestHealthyServices"},
 	{"status: only a growing backlog is reported", "internal/operator/status/judge_backlog.go",
