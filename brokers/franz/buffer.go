@@ -127,7 +127,24 @@ func (b *buffer) fail(err error) {
 	syncutil.Signal(b.changed)
 }
 
-// take removes up to n records. It returns the error from fail once the buffer is empty.
+// resume clears the error of an empty buffer, and lets the client fetch from at.
+func (b *buffer) resume(at kgo.EpochOffset) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.err = nil
+	b.rewindTo = &at
+	b.behind = true
+	b.updatePause()
+}
+
+func (b *buffer) isEmpty() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.records) == 0
+}
+
+// take removes up to n messages, and the transaction markers around them, so that no commit stops before a marker. It returns
+// the error from fail once the buffer is empty.
 func (b *buffer) take(n int) (taken []kgo.Record, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -138,8 +155,15 @@ func (b *buffer) take(n int) (taken []kgo.Record, err error) {
 	}
 	limit := min(maxSubmitBytes, b.budget.Share())
 	size, count := 0, 0
-	for ; count < min(n, len(b.records)) && size < limit; count++ {
-		size += sizeOf(&b.records[count])
+	for ; count < len(b.records); count++ {
+		r := &b.records[count]
+		if !r.Attrs.IsControl() {
+			if n <= 0 || size >= limit {
+				break
+			}
+			n--
+		}
+		size += sizeOf(r)
 	}
 	taken = slices.Clone(b.records[:count])
 	clear(b.records[:count])

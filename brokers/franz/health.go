@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/brokers/internal/brokerlog"
-	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
 // failureMemory is how long a failure is reported. franz-go retries sooner than that, but does not
@@ -26,6 +26,13 @@ type health struct {
 	patterns []string
 	member   atomic.Bool
 	problem  brokerlog.Problem
+
+	mu            sync.Mutex
+	failedFetches map[int32]int // in a row, by broker
+}
+
+func newHealth(s *settings) *health {
+	return &health{log: s.Logger, patterns: s.patterns, problem: brokerlog.Problem{Keep: failureMemory}, failedFetches: map[int32]int{}}
 }
 
 // record records a failure.
@@ -40,28 +47,31 @@ func (h *health) record(err error) {
 	}
 }
 
-// topicInterval is how often topicLoop sends a request. It is less than failureMemory.
-const topicInterval = 5 * time.Second
-
-// topicLoop reports each configured topic that does not exist, because franz-go silently reads only the others.
-func (s *session) topicLoop(ctx context.Context) {
-	for len(s.settings.topics) > 0 && syncutil.Sleep(ctx, topicInterval) {
-		asking, cancel := context.WithTimeout(ctx, requestTimeout)
-		topics, _, _ := describeTopics(asking, s.client, s.settings.topics) // the fetches report an outage
-		cancel()
-		for _, name := range s.settings.topics {
-			if topics[name].ErrorCode == kerr.UnknownTopicOrPartition.Code {
-				s.health.record(fmt.Errorf("topic %q: %w", name, kerr.UnknownTopicOrPartition))
-				break
-			}
-		}
-	}
-}
-
 // OnBrokerConnect implements kgo.HookBrokerConnect. An unreachable seed is harmless by itself.
 func (h *health) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
 	if seed := broker.NodeID < 0; !seed || errors.Is(h.err(), errJoining) {
 		h.record(err)
+	}
+}
+
+// maxFailedFetches is how many fetches in a row may fail, as when a broker has closed an idle connection.
+const maxFailedFetches = 2
+
+// OnBrokerE2E implements kgo.HookBrokerE2E. franz-go silently repeats a fetch whose connection breaks.
+func (h *health) OnBrokerE2E(broker kgo.BrokerMetadata, key int16, request kgo.BrokerE2E) {
+	err := request.Err()
+	if key != kmsg.Fetch.Int16() || errors.Is(err, context.Canceled) {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err == nil {
+		delete(h.failedFetches, broker.NodeID)
+		return
+	}
+	h.failedFetches[broker.NodeID]++
+	if h.failedFetches[broker.NodeID] > maxFailedFetches {
+		h.record(fmt.Errorf("fetch from broker %d: %w", broker.NodeID, err))
 	}
 }
 

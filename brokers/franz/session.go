@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/internal/readahead"
@@ -34,8 +35,7 @@ type session struct {
 	ready      chan struct{} // closed when client is set
 	end        context.CancelCauseFunc
 	joined     atomic.Bool
-	commitSoon chan struct{}
-	committing sync.Mutex // one commit at a time, so that offsets only increase
+	commits    *committer
 	rewindDue  atomic.Bool
 	cancelPoll atomic.Pointer[context.CancelFunc]
 
@@ -55,7 +55,7 @@ func newSession(s *settings, streams *push.Source, ds *demands, h *health, start
 		starts:     starts,
 		ready:      make(chan struct{}),
 		fetchSize:  newFetchSize(s, budget),
-		commitSoon: make(chan struct{}, 1),
+		commits:    newCommitter(starts.keeper),
 		partitions: map[partitionID]*partition{},
 		finishPoll: func() {},
 	}
@@ -68,7 +68,8 @@ func (s *session) run(ctx context.Context) (err error) {
 	ctx, s.end = context.WithCancelCause(ctx)
 	defer s.end(nil)
 	s.client, err = kgo.NewClient(s.settings.with(
-		kgo.WithContext(connected), kgo.WithHooks(s.health, s.fetchSize), kgo.DisableAutoCommit(), kgo.ConsumeStartOffset(s.settings.start),
+		kgo.WithContext(connected), kgo.WithHooks(s.health, s.fetchSize), kgo.DisableAutoCommit(),
+		kgo.ConsumeStartOffset(s.settings.start), kgo.ConsumeResetOffset(s.settings.clientReset()),
 		kgo.FetchMaxPartitionBytes(firstFetchBytes),
 		kgo.KeepControlRecords(), // an uncommitted transaction marker looks like a lost message once it expires
 		kgo.OnPartitionsAssigned(s.onAssigned), kgo.AdjustFetchOffsetsFn(s.open),
@@ -88,12 +89,33 @@ func (s *session) run(ctx context.Context) (err error) {
 		s.poll(ctx)
 	}
 	s.release(connected, s.assigned())
-	defer time.AfterFunc(closeTimeout, disconnect).Stop()
-	s.client.Close()
-	disconnect()
+	s.close(connected, disconnect)
 	loops.Wait()
 	s.onLost(connected, nil, nil)
 	return context.Cause(ctx)
+}
+
+// close leaves the group and closes the client, within closeTimeout.
+//
+// franz-go leaves only after a pending join has ended, which can take a whole rebalance. The group would assign partitions
+// to this member, and they would wait for its session timeout. So another client leaves in its name.
+func (s *session) close(ctx context.Context, disconnect context.CancelFunc) {
+	member, _ := s.client.GroupMetadata()
+	timeout := time.AfterFunc(closeTimeout/2, disconnect)
+	s.client.Close()
+	disconnect()
+	if timeout.Stop() || member == "" || s.settings.static {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout/2)
+	defer cancel()
+	client, err := kgo.NewClient(s.settings.with(kgo.WithContext(ctx), kgo.ConsumeTopics())...) // without topics it does not join
+	if err != nil {
+		return
+	}
+	defer client.Close()
+	leave := kmsg.LeaveGroupRequest{Group: s.settings.group, MemberID: member, Members: []kmsg.LeaveGroupRequestMember{{MemberID: member}}}
+	_, _ = leave.RequestWith(ctx, client) // after a failure, the session expires
 }
 
 func (s *session) poll(ctx context.Context) {
@@ -126,10 +148,10 @@ func (s *session) distribute(id partitionID, topicID string, fetched kgo.FetchPa
 		s.groupFailed(err)
 	case p == nil: // revoked
 		s.health.record(err)
-	case errors.Is(err, kerr.UnknownTopicID), topicID != "" && p.start.Metadata.TopicID != "" && topicID != p.start.Metadata.TopicID:
-		s.end(fmt.Errorf("the topic %q was deleted or recreated, or this is another cluster: %w", id.topic, errRejoin))
-	case errors.Is(err, kerr.OffsetOutOfRange), errors.As(err, new(*kgo.ErrDataLoss)) && s.settings.failsOnLoss():
-		p.buffer.fail(outOfRange(id, err))
+	case errors.Is(err, kerr.UnknownTopicID), !p.start.Metadata.SameTopic(topicID):
+		s.end(recreated(id.topic))
+	case errors.Is(err, kerr.OffsetOutOfRange), isPositionError(err) && s.settings.clientReset() == kgo.NoResetOffset():
+		s.losePosition(p, err)
 	default:
 		p.add(fetched)
 		if err != nil {
@@ -185,7 +207,7 @@ func (s *session) open(ctx context.Context, offsets map[string]map[int32]kgo.Off
 		}
 		offsets[id.topic][id.number] = s.partitions[id].start.offset
 	}
-	syncutil.Signal(s.commitSoon)
+	syncutil.Signal(s.commits.soon)
 	return offsets, nil
 }
 
@@ -212,8 +234,8 @@ func (s *session) release(ctx context.Context, ps []*partition) {
 
 // remove waits for a commit in flight, which franz-go could otherwise send in a later generation.
 func (s *session) remove(ps []*partition) {
-	s.committing.Lock()
-	defer s.committing.Unlock()
+	s.commits.lock()
+	defer s.commits.unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range ps {
@@ -253,29 +275,39 @@ func (s *session) updateLag(ctx context.Context) {
 	}
 }
 
+// commitLoop commits every CommitInterval, and earlier on request or after a failure.
 func (s *session) commitLoop(ctx context.Context, stop <-chan struct{}) {
 	ticker := time.NewTicker(s.settings.CommitInterval)
 	defer ticker.Stop()
+	waits := newWaits()
+	var retry <-chan time.Time
 	for {
 		select {
 		case <-ticker.C:
-		case <-s.commitSoon:
+		case <-retry:
+		case <-s.commits.soon:
 		case <-stop:
 			return
 		}
-		s.commit(ctx)
+		if s.commit(ctx) {
+			waits.Reset()
+			retry = nil
+		} else {
+			retry = time.After(waits.Next())
+		}
 	}
 }
 
-// commit commits the offsets of all assigned partitions. After a failure, the next tick retries.
-func (s *session) commit(ctx context.Context) {
-	s.committing.Lock()
-	defer s.committing.Unlock()
-	err := commitOffsets(ctx, s.client, s.starts.keeper, s.assigned())
+// commit commits the offsets of all assigned partitions, and reports whether that has succeeded.
+func (s *session) commit(ctx context.Context) bool {
+	s.commits.lock()
+	defer s.commits.unlock()
+	err := s.commits.commit(ctx, s.client, s.assigned())
 	switch {
 	case errors.Is(err, kerr.UnknownMemberID): // franz-go would rejoin and keep its positions
 		s.end(fmt.Errorf("the group removed this member: %w", errRejoin))
 	case err != nil && !errors.Is(err, kerr.RebalanceInProgress) && !errors.Is(err, kerr.IllegalGeneration):
 		s.health.record(fmt.Errorf("commit offsets: %w", err))
 	}
+	return err == nil
 }

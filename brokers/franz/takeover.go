@@ -17,8 +17,7 @@ import (
 // checkTakeover calls commitmeta.Group.CheckTakeover, unless the user has chosen a time or an offset to start at.
 // seed is one that responds.
 func checkTakeover(ctx context.Context, seed string, s *settings) error {
-	startsLast := s.start == kgo.NewOffset().AtEnd()
-	if s.start != kgo.NewOffset().AtStart() && !startsLast {
+	if !isLogEnd(s.start) {
 		return nil
 	}
 	client, err := kgo.NewClient(s.with(kgo.WithContext(ctx), kgo.ConsumeTopics(), kgo.SeedBrokers(seed))...)
@@ -26,7 +25,7 @@ func checkTakeover(ctx context.Context, seed string, s *settings) error {
 		return err
 	}
 	defer client.Close()
-	group := commitmeta.Group{Broker: seed, Name: s.group, StartLast: startsLast}
+	group := commitmeta.Group{Broker: seed, Name: s.group, StartLast: s.start == kgo.NewOffset().AtEnd()}
 	group.WithMessages = func(ctx context.Context, topic string, partitions []int) []int {
 		return withMessages(ctx, client, s.isolation, topic, partitions)
 	}
@@ -76,12 +75,9 @@ func withMessages(ctx context.Context, client *kgo.Client, isolation int8, topic
 	for _, p := range partitions {
 		ids = append(ids, partitionID{topic, int32(p)})
 	}
-	starts := listOffsets(ctx, client, isolation, timestampStart, ids)
-	ends := listOffsets(ctx, client, isolation, timestampEnd, ids)
+	bounds := listBounds(ctx, client, isolation, ids)
 	for _, id := range ids {
-		first, hasFirst := starts[id]
-		end, hasEnd := ends[id]
-		if !hasFirst || !hasEnd || first < end {
+		if log, known := bounds[id]; !known || log.First < log.End {
 			found = append(found, int(id.number))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/segmentio/kafka-go"
 	"github.com/segmentio/kafka-go/protocol/offsetcommit"
 
+	"github.com/ackafter/ackafter/brokers/internal/offsets"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
@@ -30,7 +31,7 @@ func TestFinalCommitIsSentOnce(t *testing.T) {
 // Each partition of a commit succeeds or fails by itself.
 func TestCommitResultsPerPartition(t *testing.T) {
 	t.Parallel()
-	due := map[*stream]*offset{{name: "a/0"}: {}, {name: "a/1"}: {}, {name: "b/0"}: {}}
+	due := map[*stream]*offsets.Commit{{name: "a/0"}: {}, {name: "a/1"}: {}, {name: "b/0"}: {}}
 	topic := func(name string, codes ...kafka.Error) offsetcommit.ResponseTopic {
 		r := offsetcommit.ResponseTopic{Name: name}
 		for i, code := range codes {

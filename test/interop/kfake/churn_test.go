@@ -3,15 +3,14 @@ package kfake
 import (
 	"context"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/brokers/kafka"
@@ -24,52 +23,65 @@ import (
 // Members join, leave and are killed while leaders move, and messages keep
 // coming. Every message is handled, and no committed offset ever falls.
 func TestChurn(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		c := newVirtualCluster(t, 3)
-		topic := c.newTopic(partitions)
-		churn := &churn{t: t, topic: topic, handled: map[string]int{}, committed: map[[2]any]int64{}}
-		c.ControlKey(int16(kmsg.OffsetCommit), func(request kmsg.Request) (kmsg.Response, error, bool) {
-			c.KeepControl()
-			churn.sent(request.(*kmsg.OffsetCommitRequest))
-			return nil, nil, false
-		})
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		var all sync.WaitGroup
-		for i := range 3 {
-			all.Go(func() { churn.members(ctx, 30*time.Second<<i) })
-		}
-		all.Go(func() {
-			for ctx.Err() == nil {
-				if err := c.MoveTopicPartition(topic.Name, rand.Int32N(partitions), rand.Int32N(3)); err != nil {
-					t.Error(err)
-				}
-				pause(ctx, 5*time.Second)
-			}
-		})
-		all.Go(func() { churn.sample(ctx) })
-		all.Go(func() {
-			defer cancel()
-			assert.True(t, poll.Within(2*time.Hour, churn.isEnough), "messages are handled and redelivered during the churn")
-		})
-		published := churn.publish(ctx)
-		all.Wait()
-		handled := len(churn.handled)
-
-		// The last member gets what is left.
-		churn.finish(published)
-		churn.mu.Lock()
-		defer churn.mu.Unlock()
-		t.Logf("%d messages, %d of them handled during the churn, %d more than once, %d members, %d commits",
-			published, handled, churn.repeated(published), churn.count, churn.commits)
+	t.Parallel()
+	t.Run(string(builtIn), func(t *testing.T) {
+		simulate(t, func(t *testing.T) { runChurn(t, builtIn, time.Second) })
 	})
+	// A commit of franz-go waits for a rebalance with a mutex, which would stop the simulated clock.
+	t.Run(string(franzGo), func(t *testing.T) {
+		t.Parallel()
+		runChurn(t, franzGo, 40*time.Millisecond)
+	})
+}
+
+// runChurn runs the test with a clock on which a second lasts as long as second.
+func runChurn(t *testing.T, with client, second time.Duration) {
+	c := newVirtualCluster(t, 3, kfake.GroupMinSessionTimeout(second))
+	topic := c.newTopic(partitions)
+	churn := &churn{t: t, with: with, second: second, topic: topic, handled: map[string]int{}, committed: map[[2]any]int64{}}
+	c.ControlKey(int16(kmsg.OffsetCommit), func(request kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		churn.sent(request.(*kmsg.OffsetCommitRequest))
+		return nil, nil, false
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var all sync.WaitGroup
+	for i := range 3 {
+		all.Go(func() { churn.members(ctx, 30*second<<i) })
+	}
+	all.Go(func() {
+		for ctx.Err() == nil {
+			if err := c.MoveTopicPartition(topic.Name, rand.Int32N(partitions), rand.Int32N(3)); err != nil {
+				t.Error(err)
+			}
+			pause(ctx, 5*second)
+		}
+	})
+	all.Go(func() { churn.sample(ctx) })
+	all.Go(func() {
+		defer cancel()
+		assert.True(t, poll.Within(7200*second, churn.isEnough), "messages are handled and redelivered during the churn")
+	})
+	published := churn.publish(ctx)
+	all.Wait()
+	handled := len(churn.handled)
+
+	// The last member gets what is left.
+	churn.finish(published)
+	churn.mu.Lock()
+	defer churn.mu.Unlock()
+	t.Logf("%d messages, %d of them handled during the churn, %d more than once, %d members, %d commits",
+		published, handled, churn.repeated(published), churn.count, churn.commits)
 }
 
 const partitions = 6
 
 type churn struct {
-	t     *testing.T
-	topic *kafkatest.Topic
+	t      *testing.T
+	with   client
+	second time.Duration
+	topic  *kafkatest.Topic
 
 	mu        sync.Mutex
 	handled   map[string]int
@@ -83,7 +95,14 @@ type churn struct {
 func (c *churn) isEnough() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.count >= testmain.Size(50, 200) && len(c.handled) >= 2000 && c.repeats > 0
+	return c.count >= c.wantedMembers() && len(c.handled) >= 2000 && c.repeats > 0
+}
+
+func (c *churn) wantedMembers() int {
+	if c.second < time.Second { // the test takes real time
+		return testmain.Size(20, 50)
+	}
+	return testmain.Size(50, 200)
 }
 
 // handle simulates the database commit.
@@ -117,7 +136,10 @@ func (c *churn) config(wire *kafkatest.Cutter) kafka.Config {
 	config.Dial = wire.Dial
 	// The session must outlast a join, because kfake, unlike Kafka, expires a waiting member and
 	// never responds to it.
-	config.RebalanceTimeout = 15 * time.Second
+	config.SessionTimeout = 45 * c.second
+	config.RebalanceTimeout = 15 * c.second
+	config.HeartbeatInterval = 3 * c.second
+	config.CommitInterval = c.second
 	config.MaxUncommitted = 50
 	return config
 }
@@ -129,11 +151,7 @@ func (c *churn) members(ctx context.Context, limit time.Duration) {
 		c.count++
 		c.mu.Unlock()
 		wire := &kafkatest.Cutter{Via: c.topic.Dial}
-		source, err := kafka.New(c.config(wire))
-		if err != nil {
-			c.t.Error(err)
-			return
-		}
+		source := c.with.source(c.t, c.config(wire))
 		life, end := context.WithTimeout(ctx, rand.N(limit))
 		if rand.IntN(2) == 0 {
 			context.AfterFunc(life, wire.Kill)
@@ -155,7 +173,7 @@ func (c *churn) serve(ctx context.Context, s consumer.Stream) error {
 		rand.Shuffle(len(ms), func(i, j int) { ms[i], ms[j] = ms[j], ms[i] })
 		for _, m := range ms {
 			if rand.IntN(20) == 0 {
-				pause(ctx, 500*time.Millisecond)
+				pause(ctx, c.second/2)
 			}
 			c.handle(m)
 			if err := s.Ack(ctx, m); err != nil {
@@ -171,7 +189,7 @@ func (c *churn) publish(ctx context.Context) (published int) {
 			c.t.Error(err)
 		}
 		published += 30
-		pause(ctx, time.Second)
+		pause(ctx, c.second)
 	}
 	return published
 }
@@ -195,7 +213,7 @@ func (c *churn) sample(ctx context.Context) {
 			}
 			last[p] = at
 		}
-		pause(ctx, time.Second)
+		pause(ctx, c.second)
 	}
 }
 
@@ -203,18 +221,15 @@ func (c *churn) sample(ctx context.Context) {
 func (c *churn) finish(published int) {
 	// If a member is killed while it waits to join, kfake, unlike Kafka, may never expire its
 	// session, and the member keeps its partitions.
-	synctest.Wait() // for requests that are still on their way
+	time.Sleep(c.second) // for requests that are still on their way
 	require.NoError(c.t, c.topic.Evict(c.t.Context()))
 
-	source, err := kafka.New(c.config(&kafkatest.Cutter{Via: c.topic.Dial}))
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	source := c.with.source(c.t, c.config(&kafkatest.Cutter{Via: c.topic.Dial}))
 	ctx, stop := context.WithCancel(c.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- source.Run(ctx, c.serveQuickly) }()
-	settled := poll.Within(10*time.Minute, func() bool { return c.left(source) == 0 })
-	state := fmt.Sprintf("health: %v, partitions: %+v", source.Health(), source.Partitions())
+	settled := poll.Within(10*time.Minute, func() bool { return c.committedInAll() >= int64(published) })
+	state := fmt.Sprintf("health: %v, lags: %v", source.Health(), lags(source))
 	stop()
 	require.NoError(c.t, <-done)
 	require.True(c.t, settled, "the last member settles everything; %s", state)
@@ -226,16 +241,9 @@ func (c *churn) finish(published int) {
 	}
 }
 
-// left returns the number of unsettled messages, or a large number if it is unknown.
-func (c *churn) left(source *kafka.Source) (n int64) {
-	all := source.Partitions()
-	for _, p := range all {
-		if n += p.HighWatermark - p.Settled; p.HighWatermark < 0 {
-			return math.MaxInt64
-		}
-	}
-	if len(all) != partitions {
-		return math.MaxInt64
+func (c *churn) committedInAll() (n int64) {
+	for p := range partitions {
+		n += max(0, c.topic.Committed(p))
 	}
 	return n
 }

@@ -14,7 +14,7 @@ import (
 
 // If a timed-out commit is applied after a later one, the later one is repeated.
 func TestCommitOvertaken(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	simulateEach(t, func(t *testing.T, with client) {
 		c := newVirtualCluster(t, 3)
 		topic := c.newTopic(1)
 		topic.Commit(0, 0)
@@ -33,7 +33,7 @@ func TestCommitOvertaken(t *testing.T) {
 			return nil, nil, false
 		})
 		topic.Send(0, "a", "b")
-		w := kafkatest.Start(t, topic.Defaults())
+		w := with.start(t, topic.Defaults())
 		both := w.Take(2)
 		both[0].Ack()
 		poll.Until(t, "the commit is on its way", func() bool { return held.Load() > 0 })
@@ -51,30 +51,31 @@ func TestCommitOvertaken(t *testing.T) {
 
 // The final commit is retried when its connection breaks, whether that was reused or is new.
 func TestLastCommitOnADeadConnection(t *testing.T) {
-	t.Parallel()
-	for _, connection := range []string{"reused", "new"} {
-		t.Run(connection, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t)
-			topic := kafkatest.New(t, c.ListenAddrs(), 1)
-			topic.Send(0, "a")
-			network := &kafkatest.Cutter{}
-			config := topic.Config()
-			config.Dial = network.Dial
-			config.CommitInterval = time.Hour
-			config.RequestTimeout = 5 * time.Minute
-			w := kafkatest.Start(t, config)
-			w.Want("a")
-			c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
-				return nil, errors.New("closes it"), true
+	eachClient(t, func(t *testing.T, with client) {
+		for _, connection := range []string{"reused", "new"} {
+			t.Run(connection, func(t *testing.T) {
+				t.Parallel()
+				c := newCluster(t)
+				topic := kafkatest.New(t, c.ListenAddrs(), 1)
+				topic.Send(0, "a")
+				network := &kafkatest.Cutter{}
+				config := topic.Config()
+				config.Dial = network.Dial
+				config.CommitInterval = time.Hour
+				config.RequestTimeout = 5 * time.Minute
+				w := with.start(t, config)
+				w.Want("a")
+				c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
+					return nil, errors.New("closes it"), true
+				})
+				if connection == "new" {
+					network.Cut()
+				}
+				w.Stop()
+				if at := topic.Committed(0); at != 1 {
+					t.Errorf("committed is %d, want 1", at)
+				}
 			})
-			if connection == "new" {
-				network.Cut()
-			}
-			w.Stop()
-			if at := topic.Committed(0); at != 1 {
-				t.Errorf("committed is %d, want 1", at)
-			}
-		})
-	}
+		}
+	})
 }

@@ -28,9 +28,16 @@ func newCluster(t testing.TB, options ...kfake.Opt) *kfake.Cluster {
 	return c
 }
 
+// This test is not parallel, because the contract looks for leaked goroutines.
 func TestContract(t *testing.T) {
 	c := newCluster(t, kfake.NumBrokers(3))
-	brokertest.Run(t, func(t *testing.T) brokertest.Harness {
-		return kafkatest.Harness(t, c.ListenAddrs(), 3)
+	t.Run(string(builtIn), func(t *testing.T) {
+		brokertest.Run(t, func(t *testing.T) brokertest.Harness { return kafkatest.Harness(t, c.ListenAddrs(), 3) })
+	})
+	t.Run(string(franzGo), func(t *testing.T) {
+		brokertest.Run(t, func(t *testing.T) brokertest.Harness {
+			topic := kafkatest.New(t, c.ListenAddrs(), 3)
+			return brokertest.Harness{Source: franzGo.source(t, topic.Config()), Publish: topic.Publish, Disconnect: topic.Evict}
+		})
 	})
 }

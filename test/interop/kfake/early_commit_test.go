@@ -17,6 +17,7 @@ import (
 // A starting partition commits for all partitions. One whose offset is rejected in that commit is
 // retried before CommitInterval.
 func TestRefusedWhileAnotherPartitionBegins(t *testing.T) {
+	with := onlyBuiltIn(t, ownProtocol)
 	t.Parallel()
 	c := newCluster(t)
 	topic := kafkatest.New(t, c.ListenAddrs(), 2)
@@ -36,7 +37,7 @@ func TestRefusedWhileAnotherPartitionBegins(t *testing.T) {
 		res := request.ResponseKind().(*kmsg.OffsetCommitResponse)
 		for _, rt := range request.(*kmsg.OffsetCommitRequest).Topics {
 			t := kmsg.NewOffsetCommitResponseTopic()
-			t.Topic = rt.Topic
+			t.Topic, t.TopicID = rt.Topic, rt.TopicID
 			for _, rp := range rt.Partitions {
 				p := kmsg.NewOffsetCommitResponseTopicPartition()
 				if p.Partition = rp.Partition; p.Partition == 0 {
@@ -50,7 +51,7 @@ func TestRefusedWhileAnotherPartitionBegins(t *testing.T) {
 	})
 	config := topic.Config()
 	config.MaxUncommitted, config.CommitInterval = 4, time.Hour
-	w := kafkatest.Start(t, config)
+	w := with.start(t, config)
 	w.Want("first")
 	begins.Store(true)
 	poll.Until(t, "the other partition commits", func() bool { return refused.Load() > 0 })

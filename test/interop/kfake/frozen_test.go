@@ -13,14 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // The first broker has frozen: it accepts connections, and never answers. The
 // member joins through another one.
 func TestFirstBrokerFrozen(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	simulateEach(t, func(t *testing.T, with client) {
 		c := newVirtualCluster(t, 3)
 		frozen, err := c.network.Listen("tcp", "127.0.0.1:9000")
 		require.NoError(t, err)
@@ -34,13 +33,13 @@ func TestFirstBrokerFrozen(t *testing.T) {
 		topic.Send(0, "a")
 		config := topic.Defaults()
 		config.Brokers = append([]string{frozen.Addr().String()}, config.Brokers...)
-		kafkatest.Start(t, config).Want("a")
+		with.start(t, config).Want("a")
 	})
 }
 
 // The member retries when a broker hangs during SASL authentication.
 func TestFrozenInSASL(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	simulateEach(t, func(t *testing.T, with client) {
 		c := newVirtualCluster(t, 3, kfake.EnableSASL(), kfake.Superuser("PLAIN", "u", "u"), kfake.SeedTopics(1, "t"))
 		topic := c.seeded("t")
 		config := topic.Defaults()
@@ -50,7 +49,7 @@ func TestFrozenInSASL(t *testing.T) {
 			conn, err := topic.Dial(ctx, network, address)
 			return &freezing{Conn: conn, handshakes: &handshakes}, err
 		}
-		w := kafkatest.Start(t, config)
+		w := with.start(t, config)
 		poll.Until(t, "a member", func() bool { return w.Source.Health() == nil })
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,25 +21,24 @@ import (
 const idlePartitions = 300
 
 func TestIdleCost(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	simulateEach(t, func(t *testing.T, with client) {
 		c := newVirtualCluster(t, 3, kfake.SeedTopics(idlePartitions, "idle"))
-		compareIdleCost(t, c.network.DialContext, c.ListenAddrs(), "idle")
+		compareIdleCost(t, with, c.network.DialContext, c.ListenAddrs(), "idle")
 	})
 }
 
 // compareIdleCost runs a source with default settings beside franz-go with the same fetch wait.
-func compareIdleCost(t *testing.T, dial kafkatest.Dial, brokers []string, topic string) {
+func compareIdleCost(t *testing.T, with client, dial kafkatest.Dial, brokers []string, topic string) {
 	ours, theirs := &meter{via: dial}, &meter{via: dial}
 	peer, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumerGroup("theirs"), kgo.ConsumeTopics(topic),
 		kgo.Dialer(theirs.dial), kgo.FetchMaxWait(500*time.Millisecond))
 	require.NoError(t, err)
 	defer peer.Close()
-	w := kafkatest.Start(t, kafka.Config{Brokers: brokers, Group: "ours", Topics: []string{topic}, Dial: ours.dial, Logger: slog.New(slog.DiscardHandler)})
+	w := with.start(t, kafka.Config{Brokers: brokers, Group: "ours", Topics: []string{topic}, Dial: ours.dial, Logger: slog.New(slog.DiscardHandler)})
 	defer w.Stop()
 	poll.Until(t, "all partitions are being fetched", func() bool {
-		ps := w.Source.Partitions()
 		_, generation := peer.GroupMetadata()
-		return generation > 0 && len(ps) == idlePartitions && !slices.ContainsFunc(ps, func(p kafka.PartitionHealth) bool { return p.HighWatermark < 0 })
+		return generation > 0 && len(lags(w.Source)) == idlePartitions
 	})
 	for range 2 { // the first round lets both settle
 		ours.requests.Store(0)

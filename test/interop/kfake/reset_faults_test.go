@@ -73,10 +73,10 @@ func (c *virtualCluster) hideBound(which int64, fault listFault) {
 }
 
 // lateReader is a source whose streams are not read for faultTime, as during a pause.
-type lateReader struct{ *kafka.Source }
+type lateReader struct{ source }
 
 func (r lateReader) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
-	return r.Source.Run(ctx, func(ctx context.Context, s consumer.Stream) error {
+	return r.source.Run(ctx, func(ctx context.Context, s consumer.Stream) error {
 		time.Sleep(faultTime)
 		return serve(ctx, s)
 	})
@@ -84,117 +84,121 @@ func (r lateReader) Run(ctx context.Context, serve func(context.Context, consume
 
 // The source has the only copy of a message that it fetched before retention deleted it.
 func TestResetWaitsForAFetchedMessageThatWasNotRead(t *testing.T) {
-	t.Parallel()
-	for name, hidesStart := range map[string]bool{"known log start": false, "unknown log start": true} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				c := newVirtualCluster(t, 1)
-				topic := c.newTopic(1)
-				topic.Send(0, "fetched")
-				topic.Commit(0, 0)
-				c.injectIntoFetches(outOfRangeAt(1))
-				fetched := make(chan struct{})
-				c.ControlKey(int16(kmsg.ListOffsets), func(kmsg.Request) (kmsg.Response, error, bool) {
-					c.DropControl()
-					close(fetched)
-					return nil, nil, false
+	eachClient(t, func(t *testing.T, with client) {
+		for name, hidesStart := range map[string]bool{"known log start": false, "unknown log start": true} {
+			t.Run(name, func(t *testing.T) {
+				simulate(t, func(t *testing.T) {
+					c := newVirtualCluster(t, 1)
+					topic := c.newTopic(1)
+					topic.Send(0, "fetched")
+					topic.Commit(0, 0)
+					c.injectIntoFetches(outOfRangeAt(1))
+					fetched := make(chan struct{})
+					c.ControlKey(int16(kmsg.ListOffsets), func(kmsg.Request) (kmsg.Response, error, bool) {
+						c.DropControl()
+						close(fetched)
+						return nil, nil, false
+					})
+					config := topic.Defaults()
+					config.OutOfRange = kafka.OutOfRangeFirst
+					w := kafkatest.StartSource(t, lateReader{with.source(t, config)})
+					<-fetched
+					if hidesStart {
+						c.hideBound(kafkago.FirstOffset, listFaults["error code"])
+					}
+					topic.Send(0, "deleted", "kept")
+					topic.DeleteBefore(0, 2)
+					require.Equal(t, "fetched", string(w.Next().Body))
+					require.Zero(t, topic.Committed(0))
 				})
-				config := topic.Defaults()
-				config.OutOfRange = kafka.OutOfRangeFirst
-				w := kafkatest.StartSource(t, lateReader{newSource(t, config)})
-				<-fetched
-				if hidesStart {
-					c.hideBound(kafkago.FirstOffset, listFaults["error code"])
-				}
-				topic.Send(0, "deleted", "kept")
-				topic.DeleteBefore(0, 2)
-				require.Equal(t, "fetched", string(w.Next().Body))
-				require.Zero(t, topic.Committed(0))
 			})
-		})
-	}
+		}
+	})
 }
 
 // The history of the topic may have been applied by a program without the inbox.
 func TestStartLastWaitsForTheEndOffset(t *testing.T) {
-	t.Parallel()
-	for name, fault := range listFaults {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				c := newVirtualCluster(t, 1)
-				topic := c.newTopic(1)
-				topic.Send(0, "history")
-				c.hideBound(kafkago.LastOffset, fault)
-				config := topic.Defaults()
-				config.Start = kafka.StartLast
-				w := kafkatest.Start(t, config)
-				time.Sleep(3 * faultTime)
-				topic.Send(0, "new")
-				w.Want("new")
+	eachClient(t, func(t *testing.T, with client) {
+		for name, fault := range listFaults {
+			t.Run(name, func(t *testing.T) {
+				simulate(t, func(t *testing.T) {
+					c := newVirtualCluster(t, 1)
+					topic := c.newTopic(1)
+					topic.Send(0, "history")
+					c.hideBound(kafkago.LastOffset, fault)
+					config := topic.Defaults()
+					config.Start = kafka.StartLast
+					w := with.start(t, config)
+					time.Sleep(3 * faultTime)
+					topic.Send(0, "new")
+					w.Want("new")
+				})
 			})
-		})
-	}
+		}
+	})
 }
 
 // With OutOfRangeLast, an end offset of zero would repeat the whole log.
 func TestResetWaitsForTheEndOffset(t *testing.T) {
-	t.Parallel()
-	for name, fault := range map[string]fetchFault{"out of range": outOfRangeAt(2), "divergence": divergesAt(1)} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				c := newVirtualCluster(t, 1)
-				topic := c.newTopic(1)
-				topic.Send(0, "a", "b")
-				config := topic.Defaults()
-				config.OutOfRange = kafka.OutOfRangeLast
-				w := kafkatest.Start(t, config)
-				w.Want("a", "b")
-				c.hideBound(kafkago.LastOffset, listFaults["error code"])
-				c.injectIntoFetches(fault)
-				time.Sleep(3 * faultTime)
-				topic.Send(0, "c")
-				w.Want("c")
+	eachClient(t, func(t *testing.T, with client) {
+		for name, fault := range map[string]fetchFault{"out of range": outOfRangeAt(2), "divergence": divergesAt(1)} {
+			t.Run(name, func(t *testing.T) {
+				simulate(t, func(t *testing.T) {
+					c := newVirtualCluster(t, 1)
+					topic := c.newTopic(1)
+					topic.Send(0, "a", "b")
+					config := topic.Defaults()
+					config.OutOfRange = kafka.OutOfRangeLast
+					w := with.start(t, config)
+					w.Want("a", "b")
+					c.hideBound(kafkago.LastOffset, listFaults["error code"])
+					c.injectIntoFetches(fault)
+					time.Sleep(3 * faultTime)
+					topic.Send(0, "c")
+					w.Want("c")
+				})
 			})
-		})
-	}
+		}
+	})
 }
 
 // The default policy ends Run at a reset, so it reveals each needless one. Another policy would skip or repeat messages.
 func TestOffsetThatTheLogContainsIsNotReset(t *testing.T) {
-	t.Parallel()
-	for name, c := range map[string]struct {
-		epoch int32 // of the commit
-		fault fetchFault
-	}{
-		"rejected without an epoch": {-1, outOfRangeAt(1)},
-		"divergence after it":       {0, divergesAt(1)},
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				cluster := newVirtualCluster(t, 1)
-				topic := cluster.newTopic(1)
-				topic.Send(0, "a")
-				first := kafkatest.Start(t, topic.Defaults())
-				first.Want("a")
-				first.Stop()
-				offset, metadata := topic.CommittedAs(0)
-				topic.CommitIn(0, offset, c.epoch, metadata)
-				cluster.injectIntoFetches(c.fault)
-				w := kafkatest.Start(t, topic.Defaults())
-				time.Sleep(faultTime)
-				topic.Send(0, "b")
-				w.Want("b")
+	eachClient(t, func(t *testing.T, with client) {
+		for name, c := range map[string]struct {
+			epoch int32 // of the commit
+			fault fetchFault
+		}{
+			"rejected without an epoch": {-1, outOfRangeAt(1)},
+			"divergence after it":       {0, divergesAt(1)},
+		} {
+			t.Run(name, func(t *testing.T) {
+				simulate(t, func(t *testing.T) {
+					cluster := newVirtualCluster(t, 1)
+					topic := cluster.newTopic(1)
+					topic.Send(0, "a")
+					first := with.start(t, topic.Defaults())
+					first.Want("a")
+					first.Stop()
+					offset, metadata := topic.CommittedAs(0)
+					topic.CommitIn(0, offset, c.epoch, metadata)
+					cluster.injectIntoFetches(c.fault)
+					w := with.start(t, topic.Defaults())
+					time.Sleep(faultTime)
+					topic.Send(0, "b")
+					w.Want("b")
+				})
 			})
-		})
-	}
+		}
+	})
 }
 
 func TestSecondStaleLeaderDoesNotResetOffset(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	simulateEach(t, func(t *testing.T, with client) {
 		c := newVirtualCluster(t, 1)
 		topic := c.newTopic(1)
 		topic.Send(0, "a")
-		w := kafkatest.Start(t, topic.Defaults())
+		w := with.start(t, topic.Defaults())
 		w.Want("a")
 		for _, body := range []string{"b", "c"} {
 			var rejected atomic.Bool
@@ -212,6 +216,7 @@ func TestSecondStaleLeaderDoesNotResetOffset(t *testing.T) {
 
 // A follower can lag behind its leader, whose log is intact.
 func TestDivergingReplicaDoesNotResetOffset(t *testing.T) {
+	with := onlyBuiltIn(t, ownProtocol)
 	simulate(t, func(t *testing.T) {
 		const leader, replica = 0, 1
 		c := newVirtualCluster(t, 2)
@@ -231,27 +236,27 @@ func TestDivergingReplicaDoesNotResetOffset(t *testing.T) {
 		})
 		config := topic.Defaults()
 		config.Rack = "here"
-		kafkatest.Start(t, config).Want("b")
+		with.start(t, config).Want("b")
 		require.True(t, diverged.Load())
 	})
 }
 
 // The messages of such a log were written after the loss, so none has been read.
 func TestResetBeginsAtTheStartOfAShorterLog(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	simulateEach(t, func(t *testing.T, with client) {
 		topic := newVirtualCluster(t, 1).newTopic(1)
 		topic.Send(0, "a")
 		topic.CommitIn(0, 5, -1, "")
 		config := topic.Defaults()
 		config.OutOfRange = kafka.OutOfRangeFirst
-		kafkatest.Start(t, config).Want("a")
+		with.start(t, config).Want("a")
 	})
 }
 
 // Once a message has run, its checkpoint no longer shows that the topic was replaced. After a crash, only the
 // committed offset then keeps StartLast from skipping the other messages.
 func TestNothingIsDeliveredBeforeTheStartIsCommitted(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	simulateEach(t, func(t *testing.T, with client) {
 		c := newVirtualCluster(t, 1)
 		topic := c.newTopic(1)
 		topic.Send(0, "a")
@@ -260,7 +265,7 @@ func TestNothingIsDeliveredBeforeTheStartIsCommitted(t *testing.T) {
 			c.KeepControl()
 			return nil, assert.AnError, time.Now().Before(end)
 		})
-		kafkatest.Start(t, topic.Defaults()).Next()
+		with.start(t, topic.Defaults()).Next()
 		require.Zero(t, topic.Committed(0))
 	})
 }

@@ -8,38 +8,38 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/brokers/kafka"
-	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 )
 
 // With StartLast, a group that seems to have no offset skips its backlog. The offset here is zero, which is valid too.
 func TestUnreadableOffsetIsNotAMissingOne(t *testing.T) {
-	t.Parallel()
-	for name, c := range map[string]struct {
-		code       int16
-		partitions []kmsg.OffsetFetchResponseTopicPartition
-	}{
-		"group error":       {kerr.CoordinatorLoadInProgress.Code, []kmsg.OffsetFetchResponseTopicPartition{{Offset: -1}}},
-		"partition error":   {0, []kmsg.OffsetFetchResponseTopicPartition{{Offset: -1, ErrorCode: kerr.UnstableOffsetCommit.Code}}},
-		"omitted partition": {},
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				cluster := newVirtualCluster(t, 1)
-				topic := cluster.newTopic(1)
-				topic.Send(0, "waiting")
-				topic.Commit(0, 0)
-				cluster.ControlKey(int16(kmsg.OffsetFetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
-					resp := request.ResponseKind().(*kmsg.OffsetFetchResponse)
-					resp.ErrorCode = c.code
-					resp.Topics = []kmsg.OffsetFetchResponseTopic{{Topic: topic.Name, Partitions: c.partitions}}
-					return resp, nil, true
+	eachClient(t, func(t *testing.T, with client) {
+		for name, c := range map[string]struct {
+			code       int16
+			partitions []kmsg.OffsetFetchResponseTopicPartition
+		}{
+			"group error":       {kerr.CoordinatorLoadInProgress.Code, []kmsg.OffsetFetchResponseTopicPartition{{Offset: -1}}},
+			"partition error":   {0, []kmsg.OffsetFetchResponseTopicPartition{{Offset: -1, ErrorCode: kerr.UnstableOffsetCommit.Code}}},
+			"omitted partition": {},
+		} {
+			t.Run(name, func(t *testing.T) {
+				simulate(t, func(t *testing.T) {
+					cluster := newVirtualCluster(t, 1)
+					topic := cluster.newTopic(1)
+					topic.Send(0, "waiting")
+					topic.Commit(0, 0)
+					cluster.ControlKey(int16(kmsg.OffsetFetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+						resp := request.ResponseKind().(*kmsg.OffsetFetchResponse)
+						resp.ErrorCode = c.code
+						resp.Topics = []kmsg.OffsetFetchResponseTopic{{Topic: topic.Name, Partitions: c.partitions}}
+						return resp, nil, true
+					})
+					config := topic.Defaults()
+					config.Start = kafka.StartLast
+					with.start(t, config).Want("waiting")
 				})
-				config := topic.Defaults()
-				config.Start = kafka.StartLast
-				kafkatest.Start(t, config).Want("waiting")
 			})
-		})
-	}
+		}
+	})
 }
 
 // forgetEpochs makes the brokers reject each fetch that includes a leader epoch.
@@ -57,23 +57,25 @@ func (c *virtualCluster) forgetEpochs() {
 }
 
 func TestUnknownEpochOfACommitSkipsNothing(t *testing.T) {
+	with := onlyBuiltIn(t, ownProtocol)
 	simulate(t, func(t *testing.T) {
 		c := newVirtualCluster(t, 1)
 		topic := c.newTopic(1)
 		topic.Send(0, "a")
 		config := topic.Defaults()
-		w := kafkatest.Start(t, config)
+		w := with.start(t, config)
 		w.Want("a")
 		w.Stop()
 		topic.Send(0, "b")
 		c.forgetEpochs()
-		require.ErrorIs(t, kafkatest.Start(t, config).Failed(), kafka.ErrOffsetOutOfRange)
+		require.ErrorIs(t, with.start(t, config).Failed(), kafka.ErrOffsetOutOfRange)
 		config.OutOfRange = kafka.OutOfRangeFirst
-		require.Equal(t, "b", string(kafkatest.Start(t, config).Next().Body))
+		require.Equal(t, "b", string(with.start(t, config).Next().Body))
 	})
 }
 
 func TestResetDoesNotCommitAnUnsettledMessage(t *testing.T) {
+	with := onlyBuiltIn(t, ownProtocol)
 	simulate(t, func(t *testing.T) {
 		c := newVirtualCluster(t, 1)
 		topic := c.newTopic(1)
@@ -81,7 +83,7 @@ func TestResetDoesNotCommitAnUnsettledMessage(t *testing.T) {
 		c.forgetEpochs()
 		config := topic.Defaults()
 		config.OutOfRange = kafka.OutOfRangeFirst
-		w := kafkatest.Start(t, config)
+		w := with.start(t, config)
 		w.Next()
 		require.Equal(t, "unsettled", string(w.Next().Body))
 		require.Zero(t, topic.Committed(0))
@@ -90,11 +92,12 @@ func TestResetDoesNotCommitAnUnsettledMessage(t *testing.T) {
 
 // The broker needs that epoch to detect a truncation that happened while no member was running.
 func TestFirstFetchHasTheCommittedEpoch(t *testing.T) {
+	with := onlyBuiltIn(t, ownProtocol)
 	simulate(t, func(t *testing.T) {
 		c := newVirtualCluster(t, 1)
 		topic := c.newTopic(1)
 		topic.Send(0, "a")
-		w := kafkatest.Start(t, topic.Defaults())
+		w := with.start(t, topic.Defaults())
 		w.Want("a")
 		w.Stop()
 		const epoch = 7
@@ -106,7 +109,7 @@ func TestFirstFetchHasTheCommittedEpoch(t *testing.T) {
 			sent <- fetch.Topics[0].Partitions[0].LastFetchedEpoch
 			return sentTo(-1, fetch), nil, true
 		})
-		kafkatest.Start(t, topic.Defaults())
+		with.start(t, topic.Defaults())
 		require.EqualValues(t, epoch, <-sent)
 	})
 }

@@ -7,65 +7,45 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/ackafter/ackafter/brokers/franz"
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 )
 
 // The replica never gets the message, and reports no error. The leader names it only once.
 func TestSourceLeavesAReplicaThatIsCutOff(t *testing.T) {
-	t.Parallel()
 	const leader, replica, rack = 0, 1, "here"
-	for name, start := range map[string]func(*testing.T, *kafkatest.Topic) *kafkatest.Worker{
-		"kafka": func(t *testing.T, topic *kafkatest.Topic) *kafkatest.Worker {
-			config := topic.Defaults()
-			config.Rack = rack
-			return kafkatest.Start(t, config)
-		},
-		"franz": func(t *testing.T, topic *kafkatest.Topic) *kafkatest.Worker {
-			source, err := franz.New(franz.Config{Options: []kgo.Opt{
-				kgo.SeedBrokers(topic.Brokers...), kgo.ConsumerGroup(topic.Group), kgo.ConsumeTopics(topic.Name),
-				kgo.Dialer(topic.Dial), kgo.Rack(rack), kgo.DisableFetchSessions(),
-			}})
-			require.NoError(t, err)
-			return kafkatest.StartSource(t, source)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				c := newVirtualCluster(t, 2)
-				topic := c.newTopic(2)
-				require.NoError(t, c.MoveTopicPartition(topic.Name, 0, leader))
-				require.NoError(t, c.MoveTopicPartition(topic.Name, 1, replica)) // or franz-go would not know that broker
-				c.SetFollowers(topic.Name, 0, []int32{replica})
-				var replicaAsked atomic.Bool
-				c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
-					c.KeepControl()
-					fetch := request.(*kmsg.FetchRequest)
-					switch {
-					case c.CurrentNode() == replica:
-						if asksForFirstPartition(fetch) {
-							replicaAsked.Store(true)
-						}
-						c.SleepControl(func() { time.Sleep(500 * time.Millisecond) })
-						return sentTo(-1, fetch), nil, true
-					case !replicaAsked.Load():
-						return sentTo(replica, fetch), nil, true
-					}
-					return nil, nil, false
-				})
-				w := start(t, topic)
-				poll.Until(t, "the replica is asked", replicaAsked.Load)
-				topic.Send(0, "only on the leader")
-				w.Want("only on the leader")
-			})
+	simulateEach(t, func(t *testing.T, with client) {
+		c := newVirtualCluster(t, 2)
+		topic := c.newTopic(2)
+		require.NoError(t, c.MoveTopicPartition(topic.Name, 0, leader))
+		require.NoError(t, c.MoveTopicPartition(topic.Name, 1, replica)) // or franz-go would not know that broker
+		c.SetFollowers(topic.Name, 0, []int32{replica})
+		var replicaAsked atomic.Bool
+		c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			fetch := request.(*kmsg.FetchRequest)
+			switch {
+			case c.CurrentNode() == replica:
+				if asksForFirstPartition(fetch) {
+					replicaAsked.Store(true)
+				}
+				c.SleepControl(func() { time.Sleep(500 * time.Millisecond) })
+				return sentTo(-1, fetch), nil, true
+			case !replicaAsked.Load():
+				return sentTo(replica, fetch), nil, true
+			}
+			return nil, nil, false
 		})
-	}
+		config := topic.Defaults()
+		config.Rack = rack
+		w := with.start(t, config)
+		poll.Until(t, "the replica is asked", replicaAsked.Load)
+		topic.Send(0, "only on the leader")
+		w.Want("only on the leader")
+	})
 }
 
 func asksForFirstPartition(fetch *kmsg.FetchRequest) bool {

@@ -10,12 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/ackafter/ackafter/brokers/kafka"
-	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 )
 
 // Each partition has as many old messages as its number, so the answer for another partition would show.
 func TestNewGroupAsksForAllOffsetsTogether(t *testing.T) {
-	simulate(t, func(t *testing.T) {
+	simulateEach(t, func(t *testing.T, with client) {
 		c := newWideCluster(t, 1)
 		eachPartition(func(p int) {
 			for range p {
@@ -30,7 +29,7 @@ func TestNewGroupAsksForAllOffsetsTogether(t *testing.T) {
 		})
 		config := c.seeded("t").Defaults()
 		config.Start = kafka.StartLast
-		w := kafkatest.Start(t, config)
+		w := with.start(t, config)
 		time.Sleep(30 * roundTrip)
 		eachPartition(func(p int) { assert.NoError(t, c.publish(t.Context(), "t", p, "new")) })
 		for _, d := range w.Take(widePartitions) {

@@ -101,107 +101,108 @@ func writeTransactions(t *testing.T, topic *kafkatest.Topic) (open *producer) {
 var committed = []string{"a1", "a2", "plain 1", "a3", "b3", "plain 2"}
 
 func TestReadCommitted(t *testing.T) {
-	t.Parallel()
-	onBoth(t, func(t *testing.T, brokers []string) {
-		topic := kafkatest.New(t, brokers, 1)
-		open := writeTransactions(t, topic)
-		w := kafkatest.Start(t, topic.Config())
-		w.Want(committed...)
-		// Offsets 0 to 9: seven of data and three markers; the open one is 11.
-		poll.Until(t, "it stands before the open transaction, without a lag", func() bool {
-			p := w.Source.Partitions()
-			return len(p) == 1 && p[0].Committed == p[0].Settled && p[0].Lag == 0 && p[0].HighWatermark > p[0].Settled
+	eachClient(t, func(t *testing.T, with client) {
+		onBoth(t, func(t *testing.T, brokers []string) {
+			topic := kafkatest.New(t, brokers, 1)
+			open := writeTransactions(t, topic)
+			w := with.start(t, topic.Config())
+			w.Want(committed...)
+			// Offsets 0 to 9: seven of data and three markers; the open one is 11.
+			awaitCommitWithoutLag := func(offset int64) {
+				poll.Until(t, fmt.Sprint("it stands at ", offset), func() bool { return topic.Committed(0) == offset && slices.Equal(lags(w.Source), []int64{0}) })
+			}
+			awaitCommitWithoutLag(11)
+			open.finish(kgo.TryAbort)
+			w.Want("plain 3")
+			awaitCommitWithoutLag(14) // after the last marker
+			w.Stop()
+			topic.Send(0, "new")
+			with.start(t, topic.Config()).Want("new")
 		})
-		open.finish(kgo.TryAbort)
-		w.Want("plain 3")
-		poll.Until(t, "the last marker is passed", func() bool {
-			p := w.Source.Partitions()
-			return len(p) == 1 && p[0].Lag == 0 && p[0].Committed == p[0].HighWatermark
-		})
-		w.Stop()
-		topic.Send(0, "new")
-		kafkatest.Start(t, topic.Config()).Want("new")
 	})
 }
 
 // From every offset on, a consumer sees what is left of the committed messages.
 func TestReadCommittedFromAnywhere(t *testing.T) {
-	t.Parallel()
-	onBoth(t, func(t *testing.T, brokers []string) {
-		topic := kafkatest.New(t, brokers, 1)
-		writeTransactions(t, topic).finish(kgo.TryAbort)
-		w := kafkatest.Start(t, topic.Config())
-		all := w.Take(len(committed) + 1)
-		w.Stop()
-		for from := range int64(12) {
-			config := topic.Config()
-			config.Group = fmt.Sprintf("%s-%d", topic.Group, from)
-			at := *topic
-			at.Group = config.Group
-			at.Commit(0, from)
-			w := kafkatest.Start(t, config)
-			for _, d := range all {
-				if offsetOf(d) >= from {
-					w.Want(string(d.Body))
-				}
-			}
+	eachClient(t, func(t *testing.T, with client) {
+		onBoth(t, func(t *testing.T, brokers []string) {
+			topic := kafkatest.New(t, brokers, 1)
+			writeTransactions(t, topic).finish(kgo.TryAbort)
+			w := with.start(t, topic.Config())
+			all := w.Take(len(committed) + 1)
 			w.Stop()
-		}
+			for from := range int64(12) {
+				config := topic.Config()
+				config.Group = fmt.Sprintf("%s-%d", topic.Group, from)
+				at := *topic
+				at.Group = config.Group
+				at.Commit(0, from)
+				w := with.start(t, config)
+				for _, d := range all {
+					if offsetOf(d) >= from {
+						w.Want(string(d.Body))
+					}
+				}
+				w.Stop()
+			}
+		})
 	})
 }
 
 func TestReadUncommitted(t *testing.T) {
-	t.Parallel()
-	onBoth(t, func(t *testing.T, brokers []string) {
-		topic := kafkatest.New(t, brokers, 1)
-		open := writeTransactions(t, topic)
-		config := topic.Config()
-		config.ReadUncommitted = true
-		w := kafkatest.Start(t, config)
-		var got []string
-		for range 10 {
-			d := w.Next()
-			d.Ack()
-			got = append(got, string(d.Body))
-		}
-		want := []string{"a1", "a2", "b1", "plain 1", "a3", "b2", "b3", "plain 2", "open 1", "plain 3"}
-		if !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q, and no markers", got, want)
-		}
-		open.finish(kgo.TryAbort)
+	eachClient(t, func(t *testing.T, with client) {
+		onBoth(t, func(t *testing.T, brokers []string) {
+			topic := kafkatest.New(t, brokers, 1)
+			open := writeTransactions(t, topic)
+			config := topic.Config()
+			config.ReadUncommitted = true
+			w := with.start(t, config)
+			var got []string
+			for range 10 {
+				d := w.Next()
+				d.Ack()
+				got = append(got, string(d.Body))
+			}
+			want := []string{"a1", "a2", "b1", "plain 1", "a3", "b2", "b3", "plain 2", "open 1", "plain 3"}
+			if !slices.Equal(got, want) {
+				t.Errorf("got %q, want %q, and no markers", got, want)
+			}
+			open.finish(kgo.TryAbort)
+		})
 	})
 }
 
 // A member that stops at a transaction's last message also commits past the marker. Otherwise
 // retention would make the marker look like a lost message.
 func TestStoppedBeforeTheEndOfATransaction(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	topic := kafkatest.New(t, c.ListenAddrs(), 1)
-	p := newProducer(t, topic, "")
-	p.begin()
-	p.write("a") // at 0, and the end of the transaction at 1
-	p.finish(kgo.TryCommit)
-	var fetched atomic.Bool
-	c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		if request.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset == 2 {
-			fetched.Store(true)
+	eachClient(t, func(t *testing.T, with client) {
+		c := newCluster(t)
+		topic := kafkatest.New(t, c.ListenAddrs(), 1)
+		p := newProducer(t, topic, "")
+		p.begin()
+		p.write("a") // at 0, and the end of the transaction at 1
+		p.finish(kgo.TryCommit)
+		var fetched atomic.Bool
+		c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			if request.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset == 2 {
+				fetched.Store(true)
+			}
+			return nil, nil, false
+		})
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		err := with.source(t, topic.Config()).Run(ctx, func(ctx context.Context, s consumer.Stream) error {
+			ms, err := s.Next(ctx, 1)
+			if err != nil {
+				return err
+			}
+			poll.Until(t, "all is fetched", fetched.Load)
+			stop()
+			return s.Ack(context.WithoutCancel(ctx), ms...)
+		})
+		if at := topic.Committed(0); err != nil || at != 2 {
+			t.Errorf("committed is %d (%v), want 2", at, err)
 		}
-		return nil, nil, false
 	})
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	err := newSource(t, topic.Config()).Run(ctx, func(ctx context.Context, s consumer.Stream) error {
-		ms, err := s.Next(ctx, 1)
-		if err != nil {
-			return err
-		}
-		poll.Until(t, "all is fetched", fetched.Load)
-		stop()
-		return s.Ack(context.WithoutCancel(ctx), ms...)
-	})
-	if at := topic.Committed(0); err != nil || at != 2 {
-		t.Errorf("committed is %d (%v), want 2", at, err)
-	}
 }

@@ -68,8 +68,8 @@ var kafkaMutants = []mutant{
 	{"the highest settled offset is committed", "brokers/internal/window/window.go",
 		"	w.unsettled[i].settled = true\n", "	for j := range i + 1 {\n		w.unsettled[j].settled = true\n	}\n", "./test/e2e", "TestKafkaKilledWithAGap"},
 	{"offsets are committed through the newest generation there is", "brokers/kafka/committer.go",
-		"func (c *committer) send(ctx context.Context, due map[*stream]*offset) error {\n",
-		"var newest = map[string]*assignment{}\n\nfunc (c *committer) send(ctx context.Context, due map[*stream]*offset) error {\n" +
+		"func (c *committer) send(ctx context.Context, due map[*stream]*offsets.Commit) error {\n",
+		"var newest = map[string]*assignment{}\n\nfunc (c *committer) send(ctx context.Context, due map[*stream]*offsets.Commit) error {\n" +
 			"	if g, ok := newest[c.gen.group]; ok && g.generation > c.gen.generation {\n		c.gen = g\n	}\n" +
 			"	newest[c.gen.group] = c.gen\n",
 		"./brokers/kafka", "SlowerThan"},

@@ -43,6 +43,8 @@ type Topic struct {
 	Group   string
 	API     *kafkago.Client
 	Dial    Dial // nil for the real network
+
+	Followers int // of each partition that Create creates
 }
 
 // Dial opens a connection to a broker.
@@ -93,7 +95,7 @@ func (c *Topic) Create(partitions int) {
 
 func (c *Topic) tryCreate(partitions int) error {
 	created, err := c.API.CreateTopics(c.T.Context(), &kafkago.CreateTopicsRequest{
-		Topics: []kafkago.TopicConfig{{Topic: c.Name, NumPartitions: partitions, ReplicationFactor: 1, ConfigEntries: []kafkago.ConfigEntry{
+		Topics: []kafkago.TopicConfig{{Topic: c.Name, NumPartitions: partitions, ReplicationFactor: 1 + c.Followers, ConfigEntries: []kafkago.ConfigEntry{
 			{ConfigName: "max.message.bytes", ConfigValue: "4000000"},
 			{ConfigName: "retention.ms", ConfigValue: "-1"}, // a record with an old time would be deleted before it is read
 		}}},
