@@ -15,6 +15,9 @@ const userSchemas = `(?!pg_|information_schema$|` + namePrefix + `).*`
 // copyIdleTime is short, because each run has its own admin pool, which stays open until its subtest ends.
 const copyIdleTime = 100 * time.Millisecond
 
+// dropTimeout is long, because a drop waits for a checkpoint, which writes the data of all databases.
+const dropTimeout = 5 * time.Minute
+
 // disconnectSQL ends those sessions in the database $1 that the role may end.
 const disconnectSQL = "select pg_terminate_backend(pid) from pg_stat_activity where datname = $1 and pg_has_role(usesysid, 'usage')"
 
@@ -52,8 +55,6 @@ func (db *DB) clone(ctx context.Context, t *testing.T, from, name string) *DB {
 			"The role needs the attribute createdb, and must own the database unless it is marked as a template.", err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), db.setupTimeout())
-		defer cancel()
 		if err := db.dropDatabase(ctx, name); err != nil {
 			t.Logf("cannot drop the database %s; a later test drops it after one hour: %v", name, err)
 		}
@@ -69,8 +70,10 @@ func (db *DB) clone(ctx context.Context, t *testing.T, from, name string) *DB {
 }
 
 // dropDatabase ends the sessions in a copy, and drops it. It avoids "with (force)", which fails for a role other than
-// a superuser while autovacuum is connected.
+// a superuser while autovacuum is connected. It outlasts ctx, because a canceled drop leaves an invalid database.
 func (db *DB) dropDatabase(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTimeout)
+	defer cancel()
 	_, _ = db.Admin.Exec(ctx, disconnectSQL, name) // the drop reports any session that remains
 	_, err := db.Admin.Exec(ctx, "drop database if exists "+pgx.Identifier{name}.Sanitize())
 	return err

@@ -95,6 +95,17 @@ func TestCopyIsDroppedDespiteASession(t *testing.T) {
 	require.False(t, databaseExists(t, server, name))
 }
 
+// A drop that is canceled during its checkpoint leaves an invalid database.
+func TestDropOutlastsItsContext(t *testing.T) {
+	t.Parallel()
+	server := pgtest.New(t)
+	db := Open(t, Config{DatabaseURL: pgtest.URL(t), Template: "template0"})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.NoError(t, db.dropDatabase(ctx, db.Schema))
+	require.False(t, databaseExists(t, server, db.Schema))
+}
+
 // stayConnected keeps a session in a database until t ends.
 func stayConnected(t *testing.T, database string) {
 	conn, err := pgx.Connect(t.Context(), withDatabase(pgtest.URL(t), database))
