@@ -1,6 +1,7 @@
 package txguard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,7 +97,7 @@ func (g *guard) stopSteps(err error) {
 	}
 }
 
-// StoppedByStep returns the error with which an open step fails the attempt of ctx, or nil. The test kits call it when
+// StoppedByStep returns the error with which a step fails the attempt of ctx, or nil. The test kits call it when
 // the handler has just returned. commits means that the handler has asked for a commit.
 func StoppedByStep(ctx context.Context, commits bool) error {
 	g := guardOf(ctx)
@@ -108,8 +109,10 @@ func StoppedByStep(ctx context.Context, commits bool) error {
 	switch {
 	case errors.Is(g.openSteps.stopped, ErrCallStopped):
 		return g.openSteps.stopped
-	case commits && g.openSteps.stopped == nil:
-		return g.openSteps.commitError()
+	case g.openSteps.stopped != nil && g.usedAfterFailure:
+		return g.openSteps.stopped
+	case commits:
+		return cmp.Or(g.openSteps.stopped, g.openSteps.commitError())
 	}
 	return nil
 }
