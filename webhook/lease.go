@@ -40,7 +40,7 @@ type lease struct {
 func (l *lease) serve(ctx context.Context, serve func(context.Context, consumer.Stream) error) (err error) {
 	live, stop := context.WithCancel(ctx)
 	defer stop()
-	l.stream = newStream(l.cfg, int(l.perKey.Load()), live.Done(), l.wake)
+	l.stream = newStream(l.cfg, l.keyOf, int(l.perKey.Load()), live.Done(), l.wake)
 	serving, served := context.WithCancel(context.WithoutCancel(ctx))
 	work, cancel := syncutil.WithGracePeriod(serving, l.releaseWithin)
 	defer cancel()
