@@ -1,6 +1,7 @@
 package migrations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,19 @@ func checkNewSchema(ctx context.Context, db Queryer, schema string) error {
 		return nil
 	}
 	return pgerr.NewConfigError(fmt.Sprintf("the role %q has tables in public, and a schema of its name would make its migration tool create "+
-		"them again, empty: choose another Schema, or first run: alter role %s set search_path = public", schema, pgx.Identifier{schema}.Sanitize()))
+		"them again, empty: choose another Schema, or first run this, and then RECONNECT on the console of any PgBouncer: "+
+		"alter role %s set search_path = %s", schema, pgx.Identifier{schema}.Sanitize(), withoutNamesake(schema, rolePath)))
+}
+
+// withoutNamesake returns a role's search_path without the schema of its name. The role may need the other schemas.
+func withoutNamesake(role, path string) string {
+	var kept []string
+	for element := range strings.SplitSeq(path, ",") {
+		if name := strings.Trim(element, `" `); name != "$user" && name != role {
+			kept = append(kept, strings.TrimSpace(element))
+		}
+	}
+	return cmp.Or(strings.Join(kept, ", "), "public")
 }
 
 // precedesPublic reports whether a role's search_path has the schema of its name, and not after public.

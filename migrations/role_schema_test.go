@@ -37,6 +37,19 @@ func TestApplyRefusesToHideTheTablesOfARole(t *testing.T) {
 	}
 }
 
+func TestRemedyKeepsTheOtherSchemasOfARole(t *testing.T) {
+	t.Parallel()
+	pool, schema := withNamesake(t)
+	run(t, pool, "alter role "+schema+` set search_path = "$user", public, "Shared Types"`)
+
+	err := Apply(testContext(t), pool, Config{Schema: schema})
+
+	remedy := "alter role " + quote(schema) + ` set search_path = public, "Shared Types"`
+	require.ErrorContains(t, err, remedy)
+	run(t, pool, remedy)
+	require.NoError(t, Apply(testContext(t), pool, Config{Schema: schema}))
+}
+
 func TestRoleThatSetsItsSearchPathInItsURLMayNameTheSchema(t *testing.T) {
 	t.Parallel()
 	pool, schema := withNamesake(t)
