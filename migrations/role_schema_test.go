@@ -72,6 +72,8 @@ func TestRoleThatSetsItsSearchPathInItsURLMayNameTheSchema(t *testing.T) {
 func withNamesake(t *testing.T) (*pgxpool.Pool, string) {
 	pool, name := connect(t), newSchema(t, "role_")
 	run(t, pool, strings.ReplaceAll("create role NAME; create table public.NAME (); alter table public.NAME owner to NAME", "NAME", name))
-	t.Cleanup(func() { run(t, pool, "drop owned by "+name+" cascade; drop table if exists public."+name+"; drop role "+name) })
+	t.Cleanup(func() {
+		run(t, pool, "drop owned by "+name+" cascade; drop table if exists public."+name+"; drop role "+name)
+	})
 	return pool, name
 }
