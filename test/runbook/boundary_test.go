@@ -74,6 +74,8 @@ func TestBoundary(t *testing.T) {
 	s.url = backup
 	s.start() // without workers
 	require.NoError(t, operations.DeclareRestore(t.Context(), s.app.Pool(), "ackafter", ""))
+	_, err := operations.EndRecovery(t.Context(), s.app.Pool(), "ackafter", "", "")
+	require.NoError(t, err)
 	s.stop()
 	startAndSend()
 	s.await(len(want), "ackafter.steps where state = 'done' or error = '"+replay.StepError+"'")

@@ -68,24 +68,20 @@ func testPaymentsAsCommands(t *testing.T, cli string) {
 func (c *checkout) follow(s stage, backup string) {
 	c.t.Log(s.title)
 	switch s.title {
-	case "Stop the workers":
+	case restoreStage:
 		c.stop()
-	case "Restore the database":
 		c.url = backup
 		c.makeExpiriesDue()
-	case "Start the workers":
+	case statusStage:
 		c.start(c.register)
-	case "Wait for the rewinds":
-		c.awaitMessages()
-		c.awaitNoRewind(s.commands[0])
-	case "Resolve the uncertain steps", "Finish the recovery":
-		c.resolveUncertainSteps()
-	case "Have producers resend":
+		c.followStatus()
+	case resendStage:
 		c.makeExpiriesDue()
-		c.await(0, "ackafter.outbox_scheduled")
-		require.Equal(c.t, 2, c.count("ackafter.outbox where id like 'expire-%-by-request'"), "the due expiries of paid orders")
+		require.Equal(c.t, 2, c.count("ackafter.outbox_scheduled where id like 'expire-%-by-request'"), "the due expiries of paid orders")
 		c.sendPayments()
 		c.awaitWorkers()
+	case endStage:
+		c.endRecovery(s)
 	default:
 		c.runAll(s.commands)
 	}

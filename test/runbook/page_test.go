@@ -11,6 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// The titles of the stages that need more than their commands.
+const (
+	restoreStage = "Stop the workers, and restore the database"
+	statusStage  = "Start the workers, and follow the status"
+	resendStage  = "Have producers resend"
+	endStage     = "End the recovery"
+)
+
 // stage is a numbered section of the runbook.
 type stage struct {
 	title    string   // its heading, without the number

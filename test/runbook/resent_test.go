@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -57,28 +56,18 @@ func testPaymentsOfResentOrders(t *testing.T, cli string) {
 func (c *captures) follow(s stage, backup string) {
 	c.t.Log(s.title)
 	switch s.title {
-	case "Stop the workers":
+	case restoreStage:
 		c.stop()
-	case "Restore the database":
 		c.url = backup
-	case "Start the workers":
+	case statusStage:
 		c.start(c.register)
-	case "Wait for the rewinds":
-		c.await(2, "ackafter.failed_messages")
-		c.awaitNoRewind(s.commands[0])
-	case "Resolve the uncertain steps", "Finish the recovery":
-		c.resolveUncertainSteps()
-	case "Have producers resend":
+		c.followStatus()
+	case resendStage:
 		c.placeLostOrders()
 		c.makeExpiriesDue()
-		c.await(0, "ackafter.outbox_scheduled")
 		c.run("ackafter failures retry --subscriber payments --yes")
-		c.awaitWorkers()
-		if strings.Contains(section(c.t, "Stage 8: "+s.title), "(#resolving-uncertain-steps)") {
-			c.resolveUncertainSteps()
-		}
-	case "Pause the destinations", "Resume the destinations":
-		c.run(strings.ReplaceAll(s.commands[0], "timers", "orders"))
+	case endStage:
+		c.endRecovery(s)
 	default:
 		c.runAll(s.commands)
 	}

@@ -30,6 +30,8 @@ type Row struct {
 	ComparedFor time.Duration
 	// HasGap reports that the group has skipped offsets about which no operator has decided.
 	HasGap bool
+	// RecoveryOpen is set only in the row without a subscriber; see [Declaration].
+	RecoveryOpen bool
 }
 
 // Abandoned reports whether r is too old to have workers.

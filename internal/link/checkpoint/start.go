@@ -96,7 +96,7 @@ func (k *Keeper) tryStart(ctx context.Context, a Assignment) (*Tracker, error) {
 	}
 	m, own := k.ownMark(ctx, a)
 	superseded := record.Series > m.series.id // a later series has not reached Kafka, or an old offset was put back
-	marked := own && !superseded
+	marked := own && !superseded && !record.isCopyAfter(m.series)
 	a.Drained = a.Drained && own
 	a.Stopped = a.Stopped && marked
 	a.StatesUntried = a.StatesUntried && marked
@@ -131,6 +131,9 @@ func (k *Keeper) tryStart(ctx context.Context, a Assignment) (*Tracker, error) {
 	t.untried = t.inheritedUntried(a, firstStart)
 	return t, k.setCompared(ctx, a.Partition)
 }
+
+// isCopyAfter reports whether r belongs to a staging copy that has replaced the database of the series s.
+func (r Record) isCopyAfter(s series) bool { return !r.hasCheckpoint() && s.id < r.CopiedAt }
 
 // setCompared records that p has been compared on this server. It finishes even if a rebalance cancels ctx,
 // because the next owner would otherwise begin the same replay again.

@@ -63,10 +63,12 @@ var ErrChanged = errors.New("the database server or a checkpoint has changed")
 
 // Record is the stored state of a partition.
 type Record struct {
-	Series int64         // zero before the first checkpoint
-	Offset int64         // the checkpoint
-	Age    time.Duration // since the checkpoint was written; very long if there is none
-	Rewind Rewind
+	// CopiedAt is when the database was prepared as a staging copy, in Unix microseconds, or zero.
+	CopiedAt int64
+	Series   int64         // zero before the first checkpoint
+	Offset   int64         // the checkpoint
+	Age      time.Duration // since the checkpoint was written; very long if there is none
+	Rewind   Rewind
 
 	// Moved reports that the partition, under any topic ID, was last compared in a database from which this
 	// one was copied, by a restore or by asynchronous replication. A restart does not count.

@@ -11,7 +11,7 @@ import (
 )
 
 // StepError is the error column of a step whose outcome is unknown only because its message may have run
-// before a restore. It is stored data.
+// before a restore. It is stored data, which a trigger also recognizes in the error of a message; see failedrow.LostCall.
 const StepError = "the message may have run before the database was restored"
 
 // Key is the context key of a Message.

@@ -95,6 +95,9 @@ func (j *subscriberJudge) waitingEvents() {
 	case j.Running == 0:
 		f.Advice = "No dispatcher of this destination sends heartbeats. Start one."
 	}
+	if j.status.Recovery != nil && j.oldestInOutbox.IsZero() { // the recovery's own finding covers the scheduled events
+		return
+	}
 	if j.timersWait && j.Running > 0 {
 		f.Advice = timersAdvice
 	}

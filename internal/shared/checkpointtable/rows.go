@@ -92,7 +92,7 @@ func sinceSQL(at string) string {
 // depend on DateStyle and IntervalStyle.
 func read(ctx context.Context, conn *pgx.Conn, schema string, probe *recoveryProbe) (all []checkpoint.Row, uptime time.Duration, err error) {
 	rows, _ := conn.Query(ctx, `select subscriber_id, topic, partition, next_offset,
-	rewind_state, coalesce(rewind_from, -1), coalesce(rewind_note, ''), `+HasGapSQL+`,
+	rewind_state, coalesce(rewind_from, -1), coalesce(rewind_note, ''), `+HasGapSQL+`, recovery_open is true,
 	(extract(epoch from restored_at) * 1000000)::bigint,
 	`+StaleSQL+`, `+movedSQL+`, `+declaredSQL+`, `+startedSinceSQL+`,
 	`+sinceSQL("coalesce(greatest(saved_at, compared_at), pg_catalog.now())")+`,
@@ -106,7 +106,7 @@ from `+Name(schema)+` c`, pgx.QueryExecModeExec, Name(schema))
 	var undecided []int // the rows that have moved if the server has recovered a copy
 	columns := []any{
 		&r.Subscriber, &r.Partition.Topic, &r.Partition.Number, &r.Offset,
-		&rewind.State, &rewind.From, &rewind.Note, &r.HasGap, &restoredAt,
+		&rewind.State, &rewind.From, &rewind.Note, &r.HasGap, &r.RecoveryOpen, &restoredAt,
 		&r.Stale, &r.Moved, &r.Declared, &startedSince,
 		&r.Age, &r.ComparedFor, &uptime,
 	}

@@ -56,9 +56,9 @@ func (s Store) arguments(partitions []checkpoint.Partition, more ...any) []any {
 
 // Load implements checkpoint.Store.
 func (s Store) Load(ctx context.Context, partitions []checkpoint.Partition) (string, map[checkpoint.Partition]checkpoint.Record, error) {
-	decisions := "false, false"
+	decisions := "false, false, 0"
 	if len(partitions) > 0 {
-		decisions = declaredSQL + ", " + releasedSQL
+		decisions = declaredSQL + ", " + releasedSQL + ", " + copiedAtSQL(s.schema)
 	}
 	// The outer join returns the server even without a record. This statement runs every second, so it
 	// detects a standby by itself, without the transaction of query.
@@ -76,7 +76,10 @@ from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality 
 		var r checkpoint.Record
 		var rewind checkpoint.Columns
 		rows, _ := conn.Query(ctx, sql, s.arguments(partitions)...) // ForEachRow returns the error
-		columns := []any{&standby, &server, &n, &r.Series, &r.Offset, &seconds, &rewind.State, &rewind.Note, &rewind.From, &r.Declared, &r.Released}
+		columns := []any{
+			&standby, &server, &n, &r.Series, &r.Offset, &seconds, &rewind.State, &rewind.Note, &rewind.From,
+			&r.Declared, &r.Released, &r.CopiedAt,
+		}
 		_, err := pgx.ForEachRow(rows, columns, func() error {
 			if standby {
 				return errStandby
@@ -91,6 +94,12 @@ from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality 
 		return err
 	})
 	return server, records, pgtx.WithRemedy(err, s.schema, pgtx.RewindGrants)
+}
+
+// copiedAtSQL computes checkpoint.Record.CopiedAt for the row c. It matters only before the first checkpoint.
+func copiedAtSQL(schema string) string {
+	return `coalesce(case when c.series = 0 then
+	(select (extract(epoch from max(copied_at)) * 1000000)::int8 from ` + Name(schema) + ` where subscriber_id = '') end, 0)`
 }
 
 // errStandby has the code that makes pgtx.WithConn try another connection.

@@ -381,6 +381,8 @@ func declaredSnapshot(s *shop) {
 	require.NoError(s.t, os.Rename(data+".snapshot", data))
 	s.must(s.primary.Start)
 	require.NoError(s.t, operator.DeclareRestore(s.t.Context(), s.db.Pool, s.db.Schema, "on-call"))
+	_, err := operator.EndRecovery(s.t.Context(), s.db.Pool, s.db.Schema, "", "")
+	require.NoError(s.t, err)
 	s.must(s.primary.Stop)
 	s.must(s.primary.Start)
 	s.sendTo(1, "pay keyless", "")

@@ -26,6 +26,7 @@ var mutants = slices.Concat(
 	promisesMutants,
 	publisherMutants,
 	rabbitmqMutants,
+	recoveryMutants,
 	resultsMutants,
 	retentionMutants,
 	retriesMutants,

@@ -129,6 +129,8 @@ func declaredWhileRunning(f *fixture) {
 	f.send(1)
 	f.awaitCommit()
 	require.NoError(f.t, operator.DeclareRestore(f.t.Context(), f.db.Pool, f.db.Schema, "on-call"))
+	_, err := operator.EndRecovery(f.t.Context(), f.db.Pool, f.db.Schema, "", "")
+	require.NoError(f.t, err)
 	poll.Until(f.t, "the worker has compared its partition again", f.timersRun)
 }
 
