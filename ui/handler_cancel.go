@@ -21,7 +21,7 @@ func (h *Handler) cancel(w http.ResponseWriter, r *http.Request) error {
 	if note == "" {
 		return badRequest(errors.New("enter a reason for the history"))
 	}
-	if err := operator.CancelEvent(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"), h.actor(r), note); err != nil {
+	if err := operator.CancelEvent(r.Context(), h.pool, h.cfg.Schema, r.URL.Query().Get("id"), r.PostForm.Get("timers"), h.actor(r), note); err != nil {
 		return err
 	}
 	return redirect(w, withParameter(backOr(r, "outbox"), "canceled", "1"))

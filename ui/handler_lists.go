@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -134,6 +135,10 @@ func (h *Handler) messages(title string, read pageReader, readPreviews previewRe
 		list, err := read(r.Context(), f, failures.ListOptions{Limit: pageSize, After: failures.Cursor(r.URL.Query().Get("after"))})
 		if err != nil {
 			return err
+		}
+		if query := r.URL.Query(); len(list.Messages) == 0 && query.Get("after") != "" { // earlier pages may still have rows
+			query.Del("after")
+			return redirect(w, strings.TrimSuffix(routeOf(r)+"?"+query.Encode(), "?"))
 		}
 		previews, err := readPreviews(r.Context(), h.pool, h.cfg.Schema, list.Messages)
 		if err != nil {

@@ -52,7 +52,7 @@ func (h *Handler) find(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		records[i].Message, records[i].Original = nil, nil // one body at a time in memory
+		records[i].Message, records[i].Original, records[i].EditedBody = nil, nil, nil // one body at a time in memory
 	}
 	return h.render(w, r, page{Template: "found", Title: id, Data: records})
 }
@@ -65,6 +65,8 @@ type messageView struct {
 	Record         failures.Record
 	Discarded      bool
 	Body, Original bodyView
+	Copies         []operator.Copy
+	CopyWarning    string
 	Draft          *draft
 	StepsWarning   string
 	OpenSteps      []operator.OpenStep
@@ -93,25 +95,40 @@ func (h *Handler) lookup(r *http.Request) (failures.Record, error) {
 	return record, err
 }
 
+func (h *Handler) viewOf(ctx context.Context, record failures.Record) (data messageView, err error) {
+	data = messageView{
+		Record:    record,
+		Discarded: wasDiscarded(record),
+		Body:      newBodyView(record.EditedBody),
+		Original:  newBodyView(record.Original),
+	}
+	if m := record.Message; m != nil {
+		data.Body = h.format(ctx, m)
+		data.Draft = newDraft(m.Body)
+		data.StepsWarning = operator.StepsWarning(ctx, h.store, operator.Only(m))
+	}
+	if record.State != failures.StateUnknown {
+		data.Copies, err = operator.Copies(ctx, h.pool, h.cfg.Schema, failures.Match{Subscriber: record.Subscriber, ID: record.ID})
+	}
+	if err != nil || record.State != failures.StateSetAside {
+		return data, err
+	}
+	data.CopyWarning = operator.CopyWarning(data.Copies)
+	data.OpenSteps = operator.UnsettledStepsOf(record)
+	data.Uncertain = len(operator.OpenStepsOf(record)) > 0 && record.Message.ForGood()
+	data.Resolved = stepWasResolved(record)
+	data.Place, err = operator.PlaceOf(ctx, h.pool, h.cfg.Schema, record.Message)
+	return data, err
+}
+
 func (h *Handler) message(w http.ResponseWriter, r *http.Request) error {
 	record, err := h.lookup(r)
 	if err != nil {
 		return err
 	}
-	data := messageView{Record: record, Discarded: wasDiscarded(record), Original: newBodyView(record.Original)}
-	if m := record.Message; m != nil {
-		data.Body = h.format(r.Context(), m)
-		data.Draft = newDraft(m.Body)
-		data.StepsWarning = operator.StepsWarning(r.Context(), h.store, operator.Only(m))
-	}
-	if record.State == failures.StateSetAside {
-		data.OpenSteps = operator.OpenStepsOf(record)
-		data.Uncertain = len(data.OpenSteps) > 0 && record.Message.ForGood()
-		data.Resolved = stepWasResolved(record)
-		data.Place, err = operator.PlaceOf(r.Context(), h.pool, h.cfg.Schema, record.Message)
-		if err != nil {
-			return err
-		}
+	data, err := h.viewOf(r.Context(), record)
+	if err != nil {
+		return err
 	}
 	p := page{Template: "message", Title: record.ID, Data: &data}
 	if followsRetry(r.URL.Query()) {
@@ -138,6 +155,8 @@ func (h *Handler) download(w http.ResponseWriter, r *http.Request) error {
 		body = record.Original
 	case record.Message != nil:
 		body = record.Message.Body
+	case record.EditedBody != nil:
+		body = record.EditedBody
 	default:
 		return &httpError{http.StatusNotFound, "The body is not stored", "Bodies are kept only for messages that are set aside or discarded."}
 	}
@@ -167,7 +186,7 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 	case !pgtext.Valid(note), action == "discard" && note == "":
 		return badRequest(errors.New("enter a reason as plain text for the history"))
 	case action == "retry":
-		err = store.Retry(ctx, m.Subscriber, m.ID)
+		err = h.retry(r, store, m)
 	case action == "discard":
 		if err := h.confirmSteps(r, operator.Only(m)); err != nil {
 			return err
@@ -188,12 +207,36 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 	return redirect(w, next)
 }
 
+func (h *Handler) retry(r *http.Request, store *failures.Store, m *failures.Message) error {
+	if err := h.confirmCopyOf(r, m); err != nil {
+		return err
+	}
+	return store.Retry(r.Context(), m.Subscriber, m.ID)
+}
+
+func (h *Handler) confirmCopyOf(r *http.Request, m *failures.Message) error {
+	warning, err := operator.ReadCopyWarning(r.Context(), h.pool, h.cfg.Schema, failures.Match{Subscriber: m.Subscriber, ID: m.ID})
+	return cmp.Or(err, confirmCopy(r, warning))
+}
+
+// confirmCopy fails if there is a warning about a copy, and the form has not shown one. The copy may have taken
+// effect after the form was rendered.
+func confirmCopy(r *http.Request, warning string) error {
+	if warning == "" || r.PostForm.Get("despite-copy") == "true" {
+		return nil
+	}
+	return &httpError{http.StatusConflict, "A copy has taken effect", warning + "\n\n" + unchanged + " Go back, and review the copy."}
+}
+
 func (h *Handler) edit(r *http.Request, store *failures.Store, m *failures.Message, note string) error {
 	body, err := parseDraft(m.Body, r.PostForm.Get("body"))
 	if err != nil {
 		return badRequest(err)
 	}
 	if err := h.confirmSteps(r, operator.Only(m)); err != nil {
+		return err
+	}
+	if err := h.confirmCopyOf(r, m); err != nil {
 		return err
 	}
 	return store.EditAndRetry(r.Context(), m.Subscriber, m.ID, failures.Edit{Body: body, Note: note})

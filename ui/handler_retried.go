@@ -73,10 +73,10 @@ func (h *Handler) retried(w http.ResponseWriter, r *http.Request, f failures.Fil
 	})
 }
 
-// messagesBehind returns those of records that were set aside behind another message.
+// messagesBehind returns those of records that may be set aside behind another message.
 func messagesBehind(records []failures.Record) (behind []failures.Match) {
 	for _, r := range records {
-		if r.State == failures.StateSetAside && r.Message.Reason == consumer.ReasonBehind {
+		if r.State == failures.StateSetAside && (r.Message.Reason == consumer.ReasonBehind || r.Message.Reason == consumer.ReasonMismatch) {
 			behind = append(behind, failures.Match{Subscriber: r.Subscriber, ID: r.ID})
 		}
 	}

@@ -50,7 +50,7 @@ func TestRestoredMessageWithoutAttemptsSaysSo(t *testing.T) {
 	s.post(303, "restore-all"+row, "", "")
 	s.post(303, "retry-selected?selected=true&row=billing/updated", "", "")
 	require.NotContains(t, s.get(200, "message?subscriber=billing&id=created"), "Every attempt so far has failed")
-	require.Contains(t, s.get(200, "history"), "selected: &#34;updated&#34; of billing")
+	require.Contains(t, s.get(200, "history"), `selected: <a href="find?id=updated">&#34;updated&#34;</a> of billing`)
 }
 
 func TestBackLeadsOnlyToOwnLists(t *testing.T) {

@@ -92,6 +92,8 @@ func (w retryWatch) outcomeOf(r failures.Record, place operator.Place) outcome {
 	switch {
 	case place.Behind != nil:
 		return outcome{Title: "Blocked", Text: "The message is " + place.Behind.WaitText() + ".", Tone: "warning"}
+	case place.Ahead != nil && r.Message.ForGood() && r.Message.Attempts == 0: // a retry that fails counts its attempt
+		return outcome{Title: "Blocked", Text: place.Ahead.AheadText(), Tone: "warning", final: true}
 	case r.State == failures.StateSetAside:
 		return w.outcomeOfSetAside(r.Message)
 	case wasDiscarded(r):

@@ -127,6 +127,7 @@ func showMessage(ctx context.Context, c *invocation) error {
 				place = placeOf(ctx, c, r.Message)
 			}
 			printRecord(t, r, place)
+			printResolutions(t, r, c.schema)
 		}
 	})
 }
@@ -180,6 +181,9 @@ func printRecord(t *printer, r failures.Record, place operator.Place) {
 		t.row(decision)
 	}
 	printPlace(t, place)
+	if place.Ahead != nil {
+		t.row(place.Ahead.AheadText())
+	}
 	for _, fact := range operator.Facts(r) {
 		t.row("", fact.Name, fact.Value)
 	}
@@ -197,6 +201,14 @@ func printRecord(t *printer, r failures.Record, place operator.Place) {
 		}
 		printBody(t, "Body, revision "+m.Revision(), m.Body)
 	}
+	printPast(t, r)
+}
+
+// printPast prints the edits, steps and history of a message.
+func printPast(t *printer, r failures.Record) {
+	if r.Message == nil && r.EditedBody != nil {
+		printBody(t, "Edited body", r.EditedBody)
+	}
 	if r.Edited {
 		printBody(t, "Original body", r.Original)
 	}
@@ -211,6 +223,20 @@ func printRecord(t *printer, r failures.Record, place operator.Place) {
 	}
 	for _, a := range r.Actions {
 		t.row("", operator.Time(a.At), a.Kind+" by "+a.Actor, a.Note)
+	}
+}
+
+// printResolutions prints the commands that settle the steps of a message that requires action.
+func printResolutions(t *printer, r failures.Record, schema string) {
+	if r.State != failures.StateSetAside || !r.Message.ForGood() {
+		return
+	}
+	for _, step := range operator.UnsettledStepsOf(r) {
+		t.section("Settling the step "+step.Name, "")
+		for _, resolution := range step.Resolutions(schema) {
+			t.linef("  %s:", resolution.Condition)
+			t.linef("    %s", resolution.Command)
+		}
 	}
 }
 

@@ -12,7 +12,7 @@ func cancelEvent(ctx context.Context, c *invocation) error {
 	if err := c.open(ctx, "note"); err != nil {
 		return err
 	}
-	if err := operator.CancelEvent(ctx, c.pool, c.schema, c.id, c.actor, *note); err != nil {
+	if err := operator.CancelEvent(ctx, c.pool, c.schema, c.id, "", c.actor, *note); err != nil {
 		return err
 	}
 	return c.print(map[string]string{"canceled": c.id}, func(t *printer) { t.linef("The event %s is canceled, and will not be published.", c.id) })

@@ -15,7 +15,7 @@ func retryOne(ctx context.Context, c *invocation, subscriber, id string, yes boo
 	if err != nil {
 		return nil, err
 	}
-	if err := confirmRisk(c, m, yes); err != nil {
+	if err := confirmRisk(ctx, c, m, yes); err != nil {
 		return m, err
 	}
 	return m, c.store.Retry(ctx, m.Subscriber, m.ID)

@@ -19,6 +19,9 @@ import (
 // ErrNotScheduled is wrapped by [CancelEvent] if no scheduled event has the ID.
 var ErrNotScheduled = errors.New("no scheduled event has this ID: it may have become due, or have been canceled already")
 
+// ErrTimersChanged is wrapped by [CancelEvent] if the scheduled events are not those that an operator has seen.
+var ErrTimersChanged = errors.New("an event with this ID was scheduled, moved or removed after the form was loaded")
+
 // Record adds an action that concerns no single message to the history. An empty actor means the database role.
 func Record(ctx context.Context, tx pgx.Tx, schema, actor, action, subscriber, note string) error {
 	_, err := tx.Exec(ctx, `insert into `+pgx.Identifier{schema, "operator_actions"}.Sanitize()+` (actor, action, subscriber_id, message_id, note)
@@ -34,6 +37,8 @@ const maxTimers = 10
 type Timers struct {
 	Count int
 	First []Timer // those that are due first
+	// Revision changes with any of the events.
+	Revision string
 }
 
 // Timer is a scheduled event.
@@ -52,11 +57,12 @@ func ReadTimers(ctx context.Context, pool *pgxpool.Pool, schema, id string) (tim
 }
 
 func readTimers(ctx context.Context, tx pgx.Tx, schema, id string) (timers Timers, err error) {
-	rows, _ := tx.Query(ctx, `select destination, aggregatetype, coalesce(aggregateid, ''), not_before, count(*) over ()
+	rows, _ := tx.Query(ctx, `select destination, aggregatetype, coalesce(aggregateid, ''), not_before, count(*) over (),
+	sum(hashtextextended(concat(seq, ' ', extract(epoch from not_before)), 0)) over ()::text
 from `+pgx.Identifier{schema, "outbox_scheduled"}.Sanitize()+` where id = $1::text order by not_before limit $2::int`,
 		pgx.QueryExecModeDescribeExec, pgtext.Sanitize(id), maxTimers)
 	var t Timer
-	_, err = pgx.ForEachRow(rows, []any{&t.Destination, &t.Topic, &t.Key, &t.Due, &timers.Count}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&t.Destination, &t.Topic, &t.Key, &t.Due, &timers.Count, &timers.Revision}, func() error {
 		timers.First = append(timers.First, t)
 		return nil
 	})
@@ -77,8 +83,9 @@ func cancellationNote(id string, timers Timers, reason string) string {
 }
 
 // CancelEvent deletes the scheduled events with this ID, and records that in the history. An empty actor
-// means the database role. If the ID is invalid, the error wraps outbox.ErrInvalid.
-func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, actor, note string) error {
+// means the database role. Unless revision is empty, it must be that of their [Timers]. If the ID is invalid, the
+// error wraps outbox.ErrInvalid.
+func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, revision, actor, note string) error {
 	if err := migrations.CheckFeature(ctx, pool, schema, "outbox_scheduled"); err != nil {
 		return err
 	}
@@ -86,6 +93,9 @@ func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, actor, not
 		timers, err := readTimers(ctx, tx, schema, id)
 		if err != nil {
 			return err
+		}
+		if revision != "" && timers.Count > 0 && timers.Revision != revision {
+			return fmt.Errorf("event %.100q: %w", id, ErrTimersChanged)
 		}
 		canceled, err := outbox.Writer{Schema: schema}.Cancel(ctx, tx, id)
 		if err != nil {

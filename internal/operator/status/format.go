@@ -89,6 +89,8 @@ func (s *Subscriber) State() string {
 		return "paused"
 	case s.Level == Warning:
 		return string(Warning)
+	case s.Retired:
+		return "retired"
 	case s.Unknown():
 		return "unknown"
 	case s.Idle():
@@ -105,7 +107,7 @@ type Figures struct{ Workers, Rate, Lag, Delay, Failing, LastSuccess string }
 // Figures formats the figures of s. Delay names the partition if only one is late.
 func (s *Subscriber) Figures() Figures {
 	f := Figures{Workers: "unknown", Rate: "-", Lag: "-", Delay: "-", Failing: "-", LastSuccess: "-"}
-	if !s.Unknown() {
+	if !s.Unknown() || s.Retired {
 		f.Workers = Number(int64(s.Running))
 	}
 	if s.Running > 0 {

@@ -150,6 +150,10 @@ func (j *subscriberJudge) requiresAction(blocked, advice string) {
 	case !reported && !j.has(FailureRatio): // which quotes the error itself
 		text += latestError(filter(j.Workers, Worker.missedID)...)
 	}
+	if s.hasUnsettled {
+		text += "; at least one has stopped at an external call, so money may have moved"
+		advice += " Settle such a step before you retry its message, which shows the command."
+	}
 	j.add(level, RequiresAction, text, advice)
 }
 

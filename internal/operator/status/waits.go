@@ -3,14 +3,16 @@ package status
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/shared/failedrow"
 	"github.com/ackafter/ackafter/internal/shared/steprow"
 	"github.com/ackafter/ackafter/internal/shared/workertable"
 )
 
-// The next two queries read the $2 oldest rows of one reason, for each subscriber in $1. The reason is a range,
+// The next three queries read the $2 oldest rows of one reason, for each subscriber in $1. The reason is a range,
 // because only failed_messages_reason then has the order. Another index would lead through the rows of all reasons.
 
 // postponedSQL finds the blocked message that has waited longest behind a postponed one.
@@ -28,6 +30,22 @@ const dependencySQL = `select name, found.* from unnest($1::text[]) given (name)
 	from (select message_id, reason, error, next_attempt_at, failed_at from {schema}.failed_messages
 		where subscriber_id = name and ` + failedrow.HandlerWaitsAsRange + ` order by reason, failed_at limit $2::int8) oldest
 	where ` + failedrow.BeganInOutage + ` order by failed_at limit 1) found`
+
+// unsettledSQL finds the subscribers with a message that a step has stopped, which is always a permanent failure.
+const unsettledSQL = `select name from unnest($1::text[]) given (name)
+where exists (select from (select error from {schema}.failed_messages
+		where subscriber_id = name and reason between 'permanent' and 'permanent' order by reason, failed_at limit $2::int8) oldest
+	where strpos(error, '` + steprow.UncertainText + `') > 0 or strpos(error, '` + steprow.MisfitText + `') > 0)`
+
+func (r *reader) unsettled(ctx context.Context) {
+	names := r.namesOf(func(sub *Subscriber) bool { return slices.Contains(sub.SetAside.reasons, consumer.ReasonPermanent) })
+	if len(names) == 0 {
+		return
+	}
+	var name string
+	args := []any{names, min(1000, share(3000, len(names), 100))}
+	r.each(ctx, unsettledSQL, args, []any{&name}, func() { r.subscriber(name).SetAside.hasUnsettled = true })
+}
 
 // dependencyWait describes the message that has waited longest for a dependency. It is zero if none waits.
 type dependencyWait struct {
@@ -110,9 +128,9 @@ func (r *reader) postponed(ctx context.Context) {
 }
 
 const (
-	// openStepsSQL leaves out a running call, unless it only repeats one that is older than $2.
+	// openStepsSQL selects what `ackafter steps` lists, and a running call that only repeats one that is older than $2.
 	openStepsSQL = `select started_at from {schema}.steps
-where finished_at is null and ((busy_until < now()) is not false or started_at < now() - $2::interval) order by started_at`
+where finished_at is null and (` + steprow.OverdueOrFailed + ` or started_at < now() - $2::interval) order by started_at`
 
 	pendingRequestsSQL = `select created_at from {schema}.api_idempotency
 where state = 'pending' and created_at <= now() - $2::interval order by created_at`

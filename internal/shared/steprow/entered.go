@@ -26,6 +26,10 @@ const (
 // ErrorSQL is the expression for the error column without its notes.
 const ErrorSQL = `nullif(regexp_replace(error, '(^|( [(]strict[)])?` + NoteSeparator + `)` + EnteredNote + `$', ''), '')`
 
+// OverdueOrFailed is the condition that an unfinished step is not simply running. A compensation records its progress
+// in the error column, so those texts do not count as a failure.
+const OverdueOrFailed = `((busy_until < now()) is not false or ` + ErrorSQL + ` !~ '^compensation (due|sent with the key [^:]*)$')`
+
 type sourceKey struct{}
 
 // WithSource marks ctx for a call of steps.Resolve.

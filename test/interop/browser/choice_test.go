@@ -108,7 +108,7 @@ func errorKeepsTheChoice(t *testing.T, b *tab) {
 	b.MustElement("[name=note]").MustInput("test accounts")
 	b.follow("Discard 2")
 	require.Equal(t, 2, b.Int(t, "select count(*) from %s.discarded_messages"))
-	require.Equal(t, b.home+"/messages?subscriber=billing&discarded=2", b.MustInfo().URL, "the list keeps its filter")
+	require.Regexp(t, `/messages\?subscriber=billing&.*discarded=2$`, b.MustInfo().URL, "the list keeps its filter")
 
 	b.open(b.home + "/messages?subscriber=stock")
 	b.follow("Discard these")

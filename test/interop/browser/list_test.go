@@ -36,21 +36,22 @@ func longValues(t *testing.T, b *tab, device string, maxRowHeight int) {
 	ordinary := operatortest.Payment("p-1", `{"cents": 250}`)
 	ordinary.Key = []byte("7f3c9a1e-52d4-4b8e-9c60-0d1f2a3b4c5d")
 	b.SetAside("mail", ordinary, consumer.ReasonPermanent, "there is no account")
-	requireReadable := func(route string) {
+	requireReadable := func(route string, texts, maxRowHeight int) {
 		b.open(b.home + "/" + route)
 		b.screenshot("long-"+route+"-"+device, "light")
 		layout := b.MustEval(listLayout)
-		require.Equal(t, 6, layout.Get("texts").Int(), route)
+		require.Equal(t, texts, layout.Get("texts").Int(), route)
 		require.GreaterOrEqual(t, layout.Get("share").Num(), 0.5, route)
 		require.LessOrEqual(t, layout.Get("lines").Int(), 2, route)
 		require.LessOrEqual(t, layout.Get("row").Int(), maxRowHeight, route)
 		require.Zero(t, layout.Get("overflow").Int(), route)
 	}
-	requireReadable("messages")
+	requireReadable("messages", 6, maxRowHeight)
 
 	b.MustElement("#select-all").MustClick()
 	b.follow("Discard selected")
 	b.MustElement("[name=note]").MustInput("obsolete")
 	b.follow("Discard 3")
-	requireReadable("discarded")
+	const lineOfTheNote = 22
+	requireReadable("discarded", 9, maxRowHeight+lineOfTheNote)
 }

@@ -52,6 +52,7 @@ func discardAndRestore(t *testing.T, b *tab) {
 	b.MustElement("[name=row]").MustClick()
 	b.follow("Restore selected")
 	b.follow("Restore 1")
+	b.follow("Show all")
 	b.follow("^Discarded")
 	b.follow("Restore these")
 	b.follow("Restore 41")

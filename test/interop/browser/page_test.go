@@ -84,7 +84,7 @@ func markup(t *testing.T, b *tab) {
 	requireInert := func() {
 		t.Helper()
 		b.requireText("main", "<script>document.title")
-		require.False(t, b.MustHas("main script, img"))
+		require.False(t, b.MustHas(`main script:not([src="select.js"]), img`))
 		require.True(t, b.MustEval("() => document.documentElement.scrollWidth <= innerWidth").Bool())
 	}
 	b.SetAsideWithText(operatortest.Markup)
