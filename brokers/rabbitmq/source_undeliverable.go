@@ -72,6 +72,7 @@ func (s *Source) advance(state deliveryState, end streamEnd, first bool) deliver
 // streamConfig returns the configuration of a stream that begins in the given state.
 func (s *Source) streamConfig(state deliveryState) Config {
 	c := s.config
+	c.Prefetch = int(s.prefetch.Load())
 	if state != deliveryNormal {
 		c.Prefetch = 1
 	}
@@ -140,7 +141,7 @@ func (s *Source) watchReturned(ctx context.Context, st *stream, state deliverySt
 		}
 		delivered <- ok
 	}()
-	return func() bool { return <-delivered || st.progress().pastReturned(s.config.Prefetch) }
+	return func() bool { return <-delivered || st.progress().pastReturned(int(s.prefetch.Load())) }
 }
 
 // awaitReturned reports whether the broker has delivered all returned messages to st. It blocks
@@ -150,7 +151,7 @@ func (s *Source) awaitReturned(ctx context.Context, st *stream, state deliverySt
 	changed := time.Now()
 	for syncutil.Sleep(ctx, deliveryPoll) {
 		p := st.progress()
-		if p.pastReturned(s.config.Prefetch) {
+		if p.pastReturned(int(s.prefetch.Load())) {
 			return true
 		}
 		if p.received != last.received || p.held >= st.prefetch {

@@ -1,10 +1,16 @@
 package consumertest
 
-import "github.com/ackafter/ackafter/internal/sandbox"
+import (
+	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/internal/sandbox"
+	"github.com/ackafter/ackafter/internal/shared/txguard"
+)
 
 // invocation is one call of the handler.
 type invocation struct {
 	*sandbox.Invocation
+	tx       pgx.Tx
 	ids      []string // of its messages
 	indexes  []int    // of its messages in the source
 	attempt  int      // the highest invocation count among its messages, from 1
@@ -23,6 +29,12 @@ func (inv *invocation) statements() []string { return inv.SQL(isInTx) }
 
 // aborted reports whether the transaction is in the failed state. Call it after the handler has returned.
 func (inv *invocation) aborted() bool {
+	if inv.isReleased() {
+		return false
+	}
 	pg := inv.Conn.PgConn()
 	return !pg.IsClosed() && pg.TxStatus() == 'E'
 }
+
+// isReleased reports whether the transaction has no connection, as after the call of a step with ConcurrentCalls.
+func (inv *invocation) isReleased() bool { return txguard.ConnOf(inv.tx) == nil }

@@ -56,6 +56,7 @@ func (sc *scenario) kill(at crashPoint) {
 	for _, s := range sc.fixture.samples {
 		r := sc.fixture.newRun(sc.t)
 		acknowledged := r.killChild(at, s.index)
+		r.ExpireMarks()
 		var left []*consumer.Message
 		for i, m := range sc.fixture.Messages {
 			if !slices.Contains(acknowledged, i) {

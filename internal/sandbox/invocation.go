@@ -15,7 +15,7 @@ import (
 // Invocation records the statements of one call of a handler. It is safe for concurrent use.
 type Invocation struct {
 	Goroutine string        // ID of the goroutine that runs the handler
-	Conn      *pgx.Conn     // of its transaction; the kit sets it before the first statement
+	Conn      *pgx.Conn     // of its transaction; the kit sets it before the first statement; see SetConn
 	Returned  chan struct{} // the kit closes it when the handler returns
 
 	delays     atomic.Bool
@@ -61,10 +61,23 @@ func (inv *Invocation) awaitReturn() bool {
 	return true
 }
 
+// SetConn sets Conn while the handler may be running, because its transaction has been resumed on conn.
+func (inv *Invocation) SetConn(conn *pgx.Conn) {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	inv.Conn = conn
+}
+
+func (inv *Invocation) usesConn(conn *pgx.Conn) bool {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	return conn == inv.Conn
+}
+
 // Record stores and returns a statement that the calling goroutine is about to send.
 func (inv *Invocation) Record(conn *pgx.Conn, sql string) Statement {
 	id, at, _ := goroutines.Current()
-	s := Statement{SQL: sql, InTx: conn == inv.Conn, Spawned: id != inv.Goroutine, At: at}
+	s := Statement{SQL: sql, InTx: inv.usesConn(conn), Spawned: id != inv.Goroutine, At: at}
 	if s.Spawned && inv.delays.Load() && !inv.awaitReturn() {
 		inv.delays.Store(false)
 	}

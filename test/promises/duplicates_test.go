@@ -17,8 +17,10 @@ import (
 func TestOneEffectPerMessage(t *testing.T) {
 	t.Parallel()
 	runOnBothBrokers(t, "killed after the commit", killedAfterCommit)
+	runWithCalls(t, "killed after the commit", killedAfterCommit)
 	runOnBothBrokers(t, "unconfirmed commit", unconfirmedCommit)
 	runOnBothBrokers(t, "concurrent copy", concurrentCopy)
+	runWithCalls(t, "concurrent copy", concurrentCopy)
 	runOnBothBrokers(t, "copies of a failed message", copiesOfFailedMessage)
 	runOnBothBrokers(t, "copies in a batch", copiesInBatch)
 }

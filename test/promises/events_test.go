@@ -28,6 +28,7 @@ func TestEventsFollowTheCommit(t *testing.T) {
 	t.Parallel()
 	runOnBothBrokers(t, "rollback and late commit", rollbackAndLateCommit)
 	runOnBothBrokers(t, "events of a handler", eventsOfHandler)
+	runWithCalls(t, "events of a handler", eventsOfHandler)
 	runOnBothBrokers(t, "event is lost", eventIsLost)
 	runOnBothBrokers(t, "stopped while publishing", stoppedWhilePublishing)
 	runOnBothBrokers(t, "killed after publishing", killedAfterPublishing)

@@ -15,6 +15,7 @@ import (
 func TestSafeExpiry(t *testing.T) {
 	t.Parallel()
 	runOnBothBrokers(t, "Keep is too short", keepIsTooShort)
+	runWithCalls(t, "Keep is too short", keepIsTooShort)
 	runOnBothBrokers(t, "a month passes", monthPasses)
 }
 

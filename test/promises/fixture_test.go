@@ -117,7 +117,8 @@ func (f *fixture) retryUntil(what string, done func() bool) {
 			return true
 		}
 		f.db.MustExec(f.t, `update %s.failed_messages set next_attempt_at = now() where ctid in (
-			select ctid from %s.failed_messages where reason <> 'behind' and next_attempt_at > now() for update skip locked)`)
+			select ctid from %s.failed_messages where reason <> 'behind' and next_attempt_at > now()
+				and released_until is distinct from next_attempt_at for update skip locked)`)
 		return false
 	})
 }

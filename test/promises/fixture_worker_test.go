@@ -65,6 +65,10 @@ func (f *fixture) kill(worker *subprocess.Process) {
 		// A transaction that hangs may have locked a lease.
 		f.db.MustExec(f.t, "update "+leases+" set expires_at = now() where ctid in (select ctid from "+leases+" for update skip locked)")
 	}
+	for _, marks := range []string{"%s.steps", "%s.failed_messages"} {
+		f.db.MustExec(f.t, "update "+marks+" set released_until = null where ctid in (select ctid from "+marks+
+			" where released_until is not null for update skip locked)")
+	}
 }
 
 func TestMain(m *testing.M) {

@@ -19,6 +19,10 @@ import (
 func TestOneEffectPerTick(t *testing.T) {
 	t.Parallel()
 	run(t, "replicas are killed", replicasAreKilled)
+	run(t, "replicas are killed with ConcurrentCalls", func(t *testing.T, f *fixture) {
+		f.settings.ReleasesCalls = true
+		replicasAreKilled(t, f)
+	})
 	run(t, "failed ticks", failedTicks)
 	run(t, "long downtime", longDowntime)
 }
@@ -29,7 +33,7 @@ func ticking(app *ackafter.App, s settings) error {
 		return book(ctx, tx, tick.At.Format(time.RFC3339))
 	}
 	app.Every(ackafter.Periodic{
-		Name: "clock", Consumer: "jobs", Interval: s.TickInterval, CatchUp: 6 * day, Handler: consumer.JSON(handle), Configure: s.setTimers,
+		Name: "clock", Consumer: "jobs", Interval: s.TickInterval, CatchUp: 6 * day, Handler: consumer.JSON(handle), Configure: s.configure(app),
 	})
 	return nil
 }

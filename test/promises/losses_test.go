@@ -26,7 +26,9 @@ func TestNoLostMessage(t *testing.T) {
 		runOnBothBrokers(t, "killed "+string(at), func(_ *testing.T, f *fixture) { killedAt(f, at) })
 	}
 	runOnBothBrokers(t, "stopped in the handler", stoppedInHandler)
+	runWithCalls(t, "stopped in the handler", stoppedInHandler)
 	runOnBothBrokers(t, "failed transactions", failedTransactions)
+	runWithCalls(t, "failed transactions", failedTransactions)
 	runOnBothBrokers(t, "failed handlers", failedHandlers)
 	runOnBothBrokers(t, "failed handlers in a batch", func(t *testing.T, f *fixture) {
 		f.settings.MaxBatch = 5
@@ -195,11 +197,15 @@ func deadLetters(app *ackafter.App, s settings) error {
 	if err != nil {
 		return err
 	}
-	c := s.consumer(source, func(context.Context, pgx.Tx, *consumer.Message) error {
+	c := s.consumer(app, source, func(context.Context, pgx.Tx, *consumer.Message) error {
 		return consumer.Permanent(errors.New("invalid amount"))
 	})
 	c.Unordered = true
-	c.Configure = func(c *consumer.Config[pgx.Tx]) { c.DeadLetter = destination }
+	configure := c.Configure
+	c.Configure = func(c *consumer.Config[pgx.Tx]) {
+		configure(c)
+		c.DeadLetter = destination
+	}
 	app.Consume(c)
 	return nil
 }

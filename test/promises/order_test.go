@@ -15,13 +15,16 @@ func TestOrderPerKey(t *testing.T) {
 	t.Parallel()
 	runOnBothBrokers(t, "slow message", slowMessage)
 	runOnBothBrokers(t, "failed message", failedMessage)
+	runWithCalls(t, "failed message", failedMessage)
 	runOnBothBrokers(t, "failed message in a batch", func(t *testing.T, f *fixture) {
 		f.settings.MaxBatch = 5
 		failedMessage(t, f)
 	})
 	runOnBothBrokers(t, "slow retry", slowRetry)
+	runWithCalls(t, "slow retry", slowRetry)
 	runOnBothBrokers(t, "permanent failure", permanentFailure)
 	runOnBothBrokers(t, "handover", handover)
+	runWithCalls(t, "handover", handover)
 	run(t, "commands", commandsInOrder)
 }
 
@@ -129,7 +132,7 @@ func handover(_ *testing.T, f *fixture) {
 
 // commands books the body of each command.
 func commands(app *ackafter.App, s settings) error {
-	app.Consume(s.consumer(app.Local("billing"), bookBody))
+	app.Consume(s.consumer(app, app.Local("billing"), bookBody))
 	return nil
 }
 

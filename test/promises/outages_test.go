@@ -29,7 +29,9 @@ func TestOutagesUseNoAttempts(t *testing.T) {
 		})
 	}
 	runOnBothBrokers(t, "database errors", databaseErrors)
+	runWithCalls(t, "database errors", databaseErrors)
 	runOnBothBrokers(t, "outage during a retry", outageDuringRetry)
+	runWithCalls(t, "outage during a retry", outageDuringRetry)
 	runOnBothBrokers(t, "broker is unreachable", brokerIsUnreachable)
 	runOnBothBrokers(t, "provider is down", providerIsDown)
 }

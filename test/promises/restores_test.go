@@ -14,6 +14,10 @@ import (
 func TestKafkaMessagesSurviveARestore(t *testing.T) {
 	t.Parallel()
 	runWithStandby(t, "running worker", failoverUnderWorker)
+	runWithStandby(t, "running worker with ConcurrentCalls", func(f *fixture, standby standby) {
+		f.settings.ReleasesCalls = true
+		failoverUnderWorker(f, standby)
+	})
 	runWithStandby(t, "new worker", restoreWithoutWorker)
 	runWithStandby(t, "unacknowledged messages", failoverBeforeAcknowledgement)
 }

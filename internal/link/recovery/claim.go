@@ -15,6 +15,9 @@ type ClaimOptions struct {
 	KeepOrder bool
 	// KeyWait is how long the claim of a single key may wait for a delayed retry of that key.
 	KeyWait time.Duration
+	// Runner is the runner's ID if it has consumer.Config.ConcurrentCalls, and otherwise empty. The claim then fails with
+	// slowcall.ErrInCall while another runner has marked the message.
+	Runner string
 }
 
 // BusyError reports that a claim was rolled back because delayed retries have some of its keys.

@@ -3,6 +3,8 @@ package recovery
 import (
 	"context"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/link/slowcall"
 )
 
 // Session processes consecutive batches of new messages, and keeps its connection between them. It is used by
@@ -59,6 +61,9 @@ type TxControl[Tx, M, F, V any] interface {
 	// Conflict returns an error that wraps ErrContention if a statement of the batch has conflicted, even if its
 	// handler has recovered with a savepoint. The batch cannot commit then.
 	Conflict() error
+
+	// AllowRelease lets steps release the transaction. It precedes the handler of a single message, which gets ctx.
+	AllowRelease(ctx context.Context, p *slowcall.Permit)
 
 	// KeyDraining reports whether the first stored message of key is due or running.
 	KeyDraining(key []byte) bool

@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -78,6 +79,11 @@ func (w Worker) Busy() string {
 		return ""
 	}
 	return fmt.Sprintf("%s on %.100q", Span(seconds(w.Longest.Seconds)), w.Longest.MessageID)
+}
+
+// UsesCalls reports whether a running worker of s has consumer.Config.ConcurrentCalls.
+func (s *Subscriber) UsesCalls() bool {
+	return slices.ContainsFunc(s.alive(), func(w Worker) bool { return w.MaxCalls > 0 })
 }
 
 // State is one word for s.

@@ -41,7 +41,7 @@ func (g *guard) runInSavepoint(ctx context.Context, tx pgx.Tx, apply func(ctx co
 			_ = savepoint.Rollback(context.WithoutCancel(ctx))
 		}
 	}()
-	own := &handlerTx{conn: tx.Conn(), scope: scope{guard: g}}
+	own := &handlerTx{scope: scope{guard: g}}
 	if err = apply(context.WithValue(ctx, aftercommit.TxKey{}, &fencedTx{guard: g}), own); err == nil {
 		err = own.Flush(ctx, nil)
 	}

@@ -7,6 +7,7 @@ var mutants = slices.Concat(
 	afterCommitMutants,
 	appMutants,
 	brokersMutants,
+	callsMutants,
 	consumerMutants,
 	failuresMutants,
 	handlerMutants,

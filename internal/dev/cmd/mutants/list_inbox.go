@@ -122,7 +122,7 @@ var inboxMutants = []mutant{
 	{"inbox: a queued statement keeps a column's old type", "internal/shared/txguard/queue.go",
 		"invalidateUnsent(ctx, conn, err)", "", "./inbox", "TestUnsentStatement/queued"},
 	{"inbox: a handler's batch keeps a column's old type", "internal/shared/txguard/tx.go",
-		"invalidateUnsent(ctx, t.conn, result)", "", "./inbox", "TestUnsentStatement/batch"},
+		"invalidateUnsent(ctx, t.scope.guard.conn, result)", "", "./inbox", "TestUnsentStatement/batch"},
 	{"inbox: invalidating a statement runs it", "internal/shared/txguard/queue.go",
 		`, pgx.StrictNamedArgs{"": nil})`, ")", "./inbox", "TestUnsentStatement/queued"},
 }

@@ -43,7 +43,7 @@ var txguardMutants = []mutant{
 	{"guard: a check is sent after its transaction has ended", "internal/shared/txguard/checks.go",
 		"case stateOf(g.pg) == txNone:", "case false:", "./internal/shared/txguard", "HasNotPassed"},
 	{"guard: a claim is held after its handler has returned", "internal/shared/txguard/fence.go",
-		"case g.ended:\n\t\treturn fence.Lost", "case g.ended:\n\t\treturn fence.Held", "./internal/shared/txguard", "ClaimIsLost"},
+		"g.release.released:\n\t\treturn fence.Lost", "g.release.released:\n\t\treturn fence.Held", "./internal/shared/txguard", "ClaimIsLost"},
 	{"guard: a claim is held on a broken connection", "internal/shared/txguard/fence.go",
 		"case g.pg.Ping(ctx) != nil:", "case g.pg.Ping(ctx) != nil && false:", "./internal/shared/txguard", "ClaimIsLost"},
 	{"guard: a claim is held after a failed statement", "internal/shared/txguard/fence.go",

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/link/slowcall"
 )
 
 type (
@@ -59,6 +60,9 @@ func (PlainControl[Tx]) KeyDraining([]byte) bool { return false }
 
 // KnownDuplicate implements recovery.TxControl.
 func (PlainControl[Tx]) KnownDuplicate(*consumer.Message) bool { return false }
+
+// AllowRelease implements recovery.TxControl.
+func (PlainControl[Tx]) AllowRelease(context.Context, *slowcall.Permit) {}
 
 // VerdictByPosition implements recovery.TxControl.
 func (PlainControl[Tx]) VerdictByPosition() consumer.Verdict { return 0 }
