@@ -21,7 +21,8 @@ import (
 var exempt = []string{
 	"ackafter completion", "ackafter grants", "ackafter version",
 	"ackafter rewinds confirm", "ackafter rewinds release", "ackafter rewinds skip",
-	"ackafter ui", // each page has a task
+	"ackafter staging", // it truncates tables, and reads only the heartbeats
+	"ackafter ui",      // each page has a task
 	"GET /refresh.js", "GET /select.js", "GET /style.css", "GET /submit.js",
 }
 
