@@ -126,8 +126,9 @@ select '2100-01-01Z', 0, id, 't', '', '' from unnest('{x,y}'::text[]) id`)
 			status := submit("pause?subscriber=billing", url.Values{"reason": {"mine"}},
 				"insert into %s.pauses (subscriber_id, topic, reason, actor) values ('billing', '', 'newer', 'x'), ('billing', 't', 'other', 'x')")
 			require.GreaterOrEqual(t, status, http.StatusBadRequest)
-			require.GreaterOrEqual(t, submit("resume?subscriber=billing&topic=t", nil), http.StatusBadRequest)
-			requireRows("=newer t=other", pauses)
+			status = submit("resume?subscriber=billing&topic=t", nil, "update %s.pauses set reason = 'replaced' where topic = 't'")
+			require.GreaterOrEqual(t, status, http.StatusBadRequest)
+			requireRows("=newer t=replaced", pauses)
 		})
 	}
 }
