@@ -105,6 +105,7 @@ func TestNoOrderIsWrong(t *testing.T) {
 			}
 		}
 		process.Kill()
+		w.exec(`update ackafter.failed_messages set released_until = null; update ackafter.steps set released_until = null`) // as after CallTimeout
 		process = w.start()
 		clients.Wait()
 		w.settle()
@@ -172,7 +173,7 @@ func (w *world) strings(sql string, args ...any) []string {
 	return values
 }
 
-// post returns the body of a response with status 200. It retries until ctx is done.
+// post returns the body of a response with status 200. It retries until ctx is done, unless another payment is in progress.
 func (w *world) post(ctx context.Context, path string, header http.Header, body []byte) (response []byte, ok bool) {
 	for ; ctx.Err() == nil; syncutil.Sleep(ctx, 50*time.Millisecond) {
 		request, _ := http.NewRequestWithContext(ctx, http.MethodPost, fmt.Sprint("http://", w.listener.Addr(), path), bytes.NewReader(body))
@@ -186,6 +187,9 @@ func (w *world) post(ctx context.Context, path string, header http.Header, body 
 		_ = r.Body.Close()
 		if err == nil && r.StatusCode == http.StatusOK {
 			return response, true
+		}
+		if bytes.Contains(response, []byte("a payment of this order is in progress")) {
+			break
 		}
 	}
 	return nil, false
@@ -216,7 +220,10 @@ func (w *world) shop(ctx context.Context, n int) {
 	if !assert.NoError(w.t, json.Unmarshal(response, &id)) {
 		return
 	}
-	pay := func(ctx context.Context, card, key string) { call(ctx, "/orders/"+id+"/pay?card="+card, key) }
+	pay := func(ctx context.Context, card, key string) (accepted bool) {
+		_, accepted = call(ctx, "/orders/"+id+"/pay?card="+card, key)
+		return accepted
+	}
 	impatient, cancel := context.WithTimeout(ctx, time.Duration(n%7)*20*time.Millisecond)
 	defer cancel()
 	allowed := []string{"shipped"}
@@ -225,7 +232,9 @@ func (w *world) shop(ctx context.Context, n int) {
 		allowed = []string{"expired"}
 	case 1, 2:
 		pay(ctx, []string{"declined", "detached"}[n%2], "first card")
-		pay(ctx, "succeeded", "second card")
+		if !poll.Within(3*time.Second, func() bool { return pay(ctx, "succeeded", "second card") }) { // the first waits for a retry
+			allowed = []string{"expired"}
+		}
 	case 3: // the order expires while it is paid
 		w.exec(`update ackafter.outbox_scheduled set not_before = now() where aggregateid = $1`, id)
 		pay(ctx, "succeeded", "pay")
@@ -266,7 +275,7 @@ const stuckOrdersSQL = `select convert_from(f.message_key, 'UTF8') from ackafter
 func (w *world) settle() {
 	poll.Equal(w.t, "the work to finish", "", func() string {
 		w.exec(`update ackafter.failed_messages set next_attempt_at = now() where message_id in (
-	select message_id from ackafter.failed_messages f where next_attempt_at > now() and not exists (
+	select message_id from ackafter.failed_messages f where next_attempt_at > now() and released_until is distinct from next_attempt_at and not exists (
 		select from ackafter.steps s where s.scope_id = f.message_id and s.call_key = any ($1)) for update skip locked)`, w.stuckKeys())
 		left := w.workLeft()
 		if w.unsent.Load() > 0 {
@@ -294,7 +303,7 @@ func (w *world) audit(orders int) (unfinished int) {
 	_, err := pgx.ForEachRow(rows, []any{&id, &customer, &state, &shipments}, func() error {
 		audited++
 		charges, returned := w.stripe.balance(customer)
-		want := map[string][]int{"open": {0, 0, 0}, "expired": {0, 0, 0}, "paid": {1, 0, 0}, "shipped": {1, 0, 1}, "refunded": {1, 1, min(shipments, 1)}}
+		want := map[string][]int{"charging": {0, 0, 0}, "expired": {0, 0, 0}, "paid": {1, 0, 0}, "shipped": {1, 0, 1}, "refunded": {1, 1, min(shipments, 1)}}
 		assert.Equal(t, want[state], []int{charges, returned, shipments}, "charges, refunds and shipments of %s, whose order is %s", customer, state)
 		if allowed, _ := w.allowed.Load(customer); !slices.Contains(stuck, id) {
 			assert.Contains(t, allowed, state, customer)

@@ -104,7 +104,7 @@ func TestWrongKeyDeclinesAndExpiresNothing(t *testing.T) {
 	w.awaitFailures("1")
 	w.pass(2 * time.Hour)
 	w.awaitFailures("2") // expire waits behind charge
-	require.Equal(t, "open", w.statuses())
+	require.Equal(t, "charging", w.statuses())
 	require.Empty(t, w.strings(`select declined from orders where declined is not null`))
 	require.Equal(t, status.Warning, w.paymentFindings()[status.OpenSteps])
 
@@ -124,8 +124,8 @@ func TestPaymentIsPendingForThreeDays(t *testing.T) {
 	order := w.buy("4 wants a refund", "processing")
 	w.call("4 wants a refund", "/orders/"+order+"/refund", "refund")
 	w.call("4 wants a refund", "/orders/"+order+"/refund", "second click")
-	w.call("4 wants a refund", "/orders/"+order+"/pay?card=succeeded", "second card")
 	w.settle()
+	w.call("4 wants a refund", "/orders/"+order+"/pay?card=succeeded", "second card")
 	for range 3 {
 		w.pass(day)
 		w.settle()
