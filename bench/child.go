@@ -31,6 +31,8 @@ type work struct {
 	gate  *gate
 	meter *meter
 
+	provider provider // for cases with a CallTime
+
 	// These are for cases without a broker.
 	queueOpened    chan commandQueue // capacity 1
 	commands       commandQueue      // from queueOpened
@@ -87,6 +89,9 @@ func newWork(ctx context.Context) (*work, error) {
 		return nil, err
 	}
 	cfg.MaxConns = poolSize
+	if t.Case.CallTime > 0 {
+		cfg.MaxConns = callConnections
+	}
 	w.instrument(cfg)
 	cfg.ConnConfig.OnNotice = inbox.OnNotice
 	if t.Case.Tuned || t.Cost { // River costs least with generic plans and its default intervals
@@ -132,6 +137,10 @@ func (w *work) takeTurns(ctx context.Context) error {
 			return err
 		}
 		total.Delay = delay
+	}
+	if w.Case.CallTime > 0 {
+		total.Calls = w.provider.mostCalls()
+		total.Memory = peakMemory()
 	}
 	return output.Encode(total)
 }

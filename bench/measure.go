@@ -188,6 +188,9 @@ type usage struct {
 	Disk float64 `json:"disk_bytes_per_record"`
 	// DelayMillis is the median delay from a commit to its handler, or zero if it was not measured.
 	DelayMillis float64 `json:"median_delay_ms,omitempty"`
+	// Calls is the most calls in flight, and Memory the most bytes of the process. Both are zero without a CallTime.
+	Calls  int    `json:"calls_in_flight,omitempty"`
+	Memory uint64 `json:"memory_bytes,omitempty"`
 }
 
 // finish stops the process, and checks that it has produced the expected rows.
@@ -209,6 +212,8 @@ func (c *contender) finish(ctx context.Context) (usage, error) {
 		Trips:       float64(total.Sent.Trips) / measured,
 		Statements:  float64(total.Sent.Statements) / measured,
 		WAL:         float64(c.wal) / measured,
+		Calls:       total.Calls,
+		Memory:      total.Memory,
 		DelayMillis: total.Delay.Seconds() * 1000,
 	}
 	if workload.keepsRecords() {

@@ -33,6 +33,9 @@ func orders(c benchCase, n int) []order {
 			id = fmt.Sprintf("%08x-%04x-7%s-8%s", ms>>16, ms&0xffff, id[15:18], id[20:])
 		}
 		all[i] = order{ID: id, Account: random.IntN(accounts), Amount: 1}
+		if c.CallTime > 0 { // only ackafter keeps the order of an account, so concurrent calls must not share one
+			all[i].Account = i % accounts
+		}
 	}
 	return all
 }

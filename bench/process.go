@@ -32,8 +32,10 @@ type task struct {
 
 // summary is what a child process reports after its turns.
 type summary struct {
-	Sent  traffic       // during the turns after the warm-up
-	Delay time.Duration // see benchCase.DelaySamples
+	Sent   traffic       // during the turns after the warm-up
+	Delay  time.Duration // see benchCase.DelaySamples
+	Calls  int           // see usage
+	Memory uint64
 }
 
 // process is a child that runs one case, so that no two cases share a heap or a scheduler. For each line

@@ -69,6 +69,9 @@ func (r heatResult) text() string {
 		}
 		fmt.Fprintf(&b, "  %-22s %20s  %6.3f trips  %6.3f statements  %5.0f bytes of WAL  %4.0f bytes on disk\n",
 			c.Name, c.mainFigure(), c.Trips, c.Statements, c.WAL, c.Disk)
+		if c.Calls > 0 {
+			fmt.Fprintf(&b, "  %-22s %14s calls in flight, %s\n", "", c.calls(), c.memory())
+		}
 		if c.DelayMillis > 0 {
 			fmt.Fprintf(&b, "  %-22s %14s from commit to handler\n", "", c.delay())
 		}
@@ -107,6 +110,10 @@ func (c caseResult) diskPerMonth() string {
 func (c caseResult) walPerDay() string { return fmt.Sprintf("%.0f GB", messagesPerDay*c.WAL/gigabyte) }
 
 func (c caseResult) delay() string { return fmt.Sprintf("%.1f ms", c.DelayMillis) }
+
+func (c caseResult) calls() string { return roughly(float64(c.Calls)) }
+
+func (c caseResult) memory() string { return fmt.Sprintf("%d MiB", c.Memory>>20) }
 
 // inverseRate formats the result of a case of delayContest.
 func (c caseResult) inverseRate() string { return fmt.Sprintf("%.0f ms", 1000/c.PerSecond.Value) }

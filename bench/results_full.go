@@ -56,6 +56,8 @@ func renderContest(c contest, heats results) string {
 		cases = delayTable(heats)
 	case costDetails:
 		cases = costTable(heats)
+	case callDetails:
+		cases = callTable(heats)
 	}
 	return ratios.markdown("Ratio") + cases.markdown("Case") + "\n" + renderConditions(heats) + "\n\n"
 }
@@ -99,6 +101,18 @@ func costTable(heats results) (t table) {
 			t.set(c.Name, "Server CPU, µs", withMargin(c.ServerMicros))
 			t.set(c.Name, "Round trips", fmt.Sprintf("%.1f", c.Trips))
 			t.set(c.Name, "Statements", fmt.Sprintf("%.1f", c.Statements))
+		}
+	}
+	return t
+}
+
+func callTable(heats results) (t table) {
+	for _, r := range heats {
+		for _, c := range r.Cases {
+			t.set(c.Name, "Calls in flight", c.calls())
+			t.set(c.Name, "Messages/s", c.rate())
+			t.set(c.Name, "Memory", c.memory())
+			t.set(c.Name, "Round trips per message", fmt.Sprintf("%.1f", c.Trips))
 		}
 	}
 	return t

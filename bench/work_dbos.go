@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/dbos-inc/dbos-transact-golang/dbos"
@@ -9,7 +10,7 @@ import (
 // dbosWindow is the number of workflows that may run at once.
 const dbosWindow = 100
 
-// runDBOS starts a workflow with the message's ID for each delivery. Its one step is a transaction on the
+// runDBOS starts a workflow with the message's ID for each delivery. Its last step is a transaction on the
 // pool of the system database, which commits the effect together with the step's checkpoint.
 func (w *work) runDBOS(ctx context.Context, b broker) error {
 	// Shutdown ends the context of DBOS, after the last workflows have recorded their status.
@@ -23,8 +24,13 @@ func (w *work) runDBOS(ctx context.Context, b broker) error {
 	if err != nil {
 		return err
 	}
-	h := newHandoff(w, dbosWindow)
+	h := newHandoff(w, cmp.Or(w.Case.ConcurrentCalls, dbosWindow))
 	book := func(ctx dbos.Context, o order) (bool, error) {
+		if w.Case.CallTime > 0 {
+			if _, err := dbos.RunAsStep(ctx, w.call); err != nil {
+				return false, err
+			}
+		}
 		booked, err := dbos.RunAsTransaction(ctx, source, func(ctx context.Context, tx dbos.Tx) (bool, error) {
 			_, err := tx.Exec(ctx, w.sql.update, o.Account, o.Amount)
 			return err == nil, err

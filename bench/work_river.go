@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -44,10 +45,15 @@ func tuneRiverPlans(cfg *pgxpool.Config) {
 // runRiver inserts a unique job for each delivery. The worker completes the job in the transaction
 // of its effect, which makes that effect happen exactly once.
 func (w *work) runRiver(ctx context.Context, b broker) error {
-	const maxWorkers = 200
+	maxWorkers := cmp.Or(w.Case.ConcurrentCalls, 200)
 	h := newHandoff(w, 3*maxWorkers)
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(ctx context.Context, job *river.Job[riverJob]) error {
+		if w.Case.CallTime > 0 {
+			if _, err := w.call(ctx); err != nil {
+				return err
+			}
+		}
 		if err := completeRiverJob(ctx, w, job, order(job.Args)); err != nil {
 			return err
 		}
