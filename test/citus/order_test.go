@@ -3,6 +3,7 @@
 package citus
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -106,6 +107,35 @@ func TestKeyWaitsForACommitThatADataNodeHasLost(t *testing.T) {
 		f.await(t, 0, "run_command_on_workers('select count(*) from pg_prepared_xacts') where result <> '0'")
 		require.Zero(t, f.Int(t, `select count(*) from %s.ledger where id = $1`, c.lost))
 	})
+}
+
+// Another consumer has lost the commit here, so only a check would stop this one.
+func TestOnlyAnOutageOfTheDatabaseMakesAConsumerWait(t *testing.T) {
+	f := newFixture(t, false)
+	in, err := inbox.NewWithConfig(f.Pool, inbox.Config{Schema: f.Schema})
+	require.NoError(t, err)
+	require.NoError(t, in.Check(t.Context(), plan))
+	process := func(id, sql string, result error) error {
+		_, err := in.Process(t.Context(), subscriber, []*consumer.Message{{ID: id}}, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error {
+			_, err := tx.Exec(ctx, sql)
+			return cmp.Or(err, result)
+		})
+		return err
+	}
+	require.NoError(t, process("first", "select", nil))
+
+	c := newLostCommit(t, f)
+	var losing sync.WaitGroup
+	losing.Go(func() {
+		_ = f.once(t.Context(), "granted", func(tx pgx.Tx) error { return c.handle(t.Context(), tx, &consumer.Message{ID: "granted"}) })
+	})
+	c.disconnect(t)
+	losing.Wait()
+
+	require.ErrorIs(t, process("provider", "select", consumer.ErrOutage), consumer.ErrOutage)
+	require.NoError(t, process("healthy", "select", nil), "after the outage of a provider")
+	require.ErrorIs(t, process("node", "do $$ begin raise connection_failure; end $$", nil), consumer.ErrOutage)
+	require.ErrorContains(t, process("later", "select", nil), "until Citus recovers it", "after the outage of a node")
 }
 
 func TestOrderNeedsTheNoticeHandler(t *testing.T) {
