@@ -80,6 +80,7 @@ func TestTheGuidesRemedyForASchemaNamedLikeTheRole(t *testing.T) {
 	s := servicetest.WithoutLibrary(t, "")
 	role := s.Strings(`select current_user::text`)[0]
 	s.Schema = role
+	s.Exec("create schema " + role) // as an earlier release did, because this one refuses to
 	s.Migrate()
 	s.LeaveWork()
 

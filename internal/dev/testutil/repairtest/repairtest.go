@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -89,7 +90,8 @@ func (s *scenario) messages() (ms []*consumer.Message) {
 
 // config returns a replica with an inbox and a pool of its own.
 func (s *scenario) config(handle consumer.HandlerFunc[pgx.Tx]) consumer.Config[pgx.Tx] {
-	pool := pgtest.Pool(s.t, s.db.Config().ConnString())
+	pool, err := pgxpool.NewWithConfig(context.Background(), s.db.Config())
+	require.NoError(s.t, err)
 	s.t.Cleanup(pool.Close)
 	in, err := inbox.NewWithConfig(pool, inbox.Config{Schema: s.db.Schema})
 	require.NoError(s.t, err)
