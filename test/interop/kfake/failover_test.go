@@ -186,12 +186,12 @@ func TestOvertakenByRetention(t *testing.T) {
 		onBoth(t, func(t *testing.T, brokers []string) {
 			for _, policy := range []kafka.OutOfRange{kafka.OutOfRangeFail, kafka.OutOfRangeFirst} {
 				topic := kafkatest.New(t, brokers, 1)
-				for i := range 20 {
-					topic.Send(0, fmt.Sprint(i)) // a batch each
+				for range 20 {
+					topic.Send(0, strings.Repeat("x", 512<<10)) // a batch each, and together more than franz reads ahead
 				}
 				config := topic.Config()
 				config.OutOfRange = policy
-				config.MaxUncommitted, config.FetchBytes = 2, 1 // nearly nothing is fetched ahead
+				config.MaxUncommitted, config.FetchBytes = 2, 1
 				w := with.start(t, config)
 				held := w.Take(2)
 				deleteUpTo(t, topic, 18)
