@@ -15,7 +15,6 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/migrations"
 )
 
 // ErrConflict is wrapped by [CheckKeep] if the settings conflict.
@@ -72,11 +71,8 @@ order by horizon desc limit 1`, keep, SubscriberPrefix).Scan(&subscriber, &horiz
 }
 
 // CheckWorker records p.MinKeep, and returns how to interpret the cutoff for the subscriber. Clock skew
-// is a warning.
+// is a warning. The schema must have the feature of retention.
 func CheckWorker(ctx context.Context, pool *pgxpool.Pool, schema string, p consumer.Plan) (Subscriber, error) {
-	if err := migrations.CheckFeature(ctx, pool, schema, migrations.Retention); err != nil {
-		return Subscriber{}, err
-	}
 	var firstRun time.Time
 	var keep time.Duration
 	err := Locked(ctx, pool, schema, func(tx pgx.Tx) (err error) {
