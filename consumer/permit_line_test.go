@@ -1,0 +1,76 @@
+package consumer_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/ackafter/ackafter/brokers/memory"
+	"github.com/ackafter/ackafter/consumer"
+)
+
+// withQuietStream adds the stream of another broker to a source.
+type withQuietStream struct {
+	busy, quiet *memory.Broker
+}
+
+type quietStream struct{ consumer.Stream }
+
+func (quietStream) Name() string { return "quiet" }
+
+func (s withQuietStream) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
+	var sources errgroup.Group
+	sources.Go(func() error { return s.busy.Run(ctx, serve) })
+	sources.Go(func() error {
+		return s.quiet.Run(ctx, func(ctx context.Context, stream consumer.Stream) error { return serve(ctx, quietStream{stream}) })
+	})
+	return sources.Wait()
+}
+
+// A turn of a busy stream is one message, or 20 ms of messages. Ten turns run at once.
+func TestQuietStreamWaitsForOneShortTurnOfEachBusyOne(t *testing.T) {
+	t.Parallel()
+	for handlerTime, limit := range map[time.Duration]time.Duration{
+		200 * time.Millisecond: 1500 * time.Millisecond,
+		4 * time.Millisecond:   200 * time.Millisecond,
+	} {
+		t.Run(handlerTime.String(), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				f := newFixture(t)
+				f.onStreams(64)
+				quiet := memory.New()
+				f.cfg.Source = withQuietStream{f.broker, quiet}
+				f.cfg.Workers = 10
+				f.cfg.MaxTransactions = 10
+				f.cfg.Handler = slow(handlerTime)
+				f.broker.Publish(msgs(64 * 200)...)
+				f.start()
+				advance(time.Second)
+
+				sent := time.Now()
+				quiet.Publish(msg("quiet"))
+				require.NoError(t, quiet.Drained(t.Context()))
+				waited := time.Since(sent) - handlerTime
+				t.Log("the message waited", waited)
+				require.LessOrEqual(t, waited, limit)
+			})
+		})
+	}
+}
+
+func TestBacklogsTakeLongTurns(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.onStreams(16)
+		f.cfg.Workers = 10
+		f.cfg.MaxTransactions = 4
+		f.cfg.Handler = slow(4 * time.Millisecond)
+		f.broker.Publish(msgs(16 * 1000)...)
+		f.start()
+		advance(time.Second)
+		require.Greater(t, len(f.inbox.committed())/f.inbox.sessions(), 15, "messages per session")
+	})
+}
