@@ -21,7 +21,6 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 )
 
-// apacheKafka has topics of one partition, unless a case has Restarts.
 type apacheKafka struct{ brokers []string }
 
 func newKafka() (broker, error) {
@@ -37,10 +36,7 @@ func (k apacheKafka) client() *kafkago.Client {
 }
 
 func (k apacheKafka) create(ctx context.Context, topic string, c benchCase) error {
-	if c.Restarts {
-		return k.createTopic(ctx, topic, restartPartitions)
-	}
-	return k.createTopic(ctx, topic, 1)
+	return k.createTopic(ctx, topic, max(c.Partitions, 1))
 }
 
 func (k apacheKafka) createTopic(ctx context.Context, topic string, partitions int) error {
