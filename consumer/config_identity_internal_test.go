@@ -32,6 +32,7 @@ func TestOwnKeyFunctionIsRecognized(t *testing.T) {
 		"instead of the default": topic,
 		"before the default":     either(topic, defaults.Key),
 		"after the default":      either(defaults.Key, topic),
+		"must not be called":     func(*Message) []byte { t.Error("Key was called without a message"); return nil },
 		"one key for all":        func(*Message) []byte { return []byte("all") },
 	} {
 		configured := defaults
