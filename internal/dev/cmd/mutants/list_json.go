@@ -5,6 +5,8 @@ var jsonMutants = []mutant{
 		"t.bestMatch(outer[name], maxLayers) > 0", "false", "./consumer/internal/jsonbody", "Envelopes"},
 	{"any nested object is taken for a payload", "consumer/internal/jsonbody/wrapped.go",
 		"possibleMembers.has(withoutSeparators(name)) && ", "", "./consumer/internal/jsonbody", "RandomOrdinaryBodies"},
+	{"a flat body is parsed again", "consumer/internal/jsonbody/wrapped.go",
+		" || (anySet(v) && isFlat(body))", "", "./consumer/internal/jsonbody", "OrdinaryBodyIsParsedOnce"},
 	{"a Stripe event is taken for its object", "consumer/internal/jsonbody/stripe.go",
 		"if len(missing) == 0 {", "if len(missing) >= 0 {", "./consumer/internal/jsonbody", "SharesFields"},
 	{"an optional extension changes a CloudEvent's ID", "consumer/internal/jsonbody/evidence.go",
