@@ -2,6 +2,7 @@ package consumer_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -72,5 +73,28 @@ func TestBacklogsTakeLongTurns(t *testing.T) {
 		f.start()
 		advance(time.Second)
 		require.Greater(t, len(f.inbox.committed())/f.inbox.sessions(), 15, "messages per session")
+	})
+}
+
+// Each of a few retries needs a turn of its own, so long turns of the backlogs would multiply their delay.
+func TestRetriesShortenTheTurnsOfBacklogs(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.onStreams(64)
+		f.cfg.MaxTransactions = 4
+		f.cfg.Handler = slow(4 * time.Millisecond)
+		f.broker.Publish(msgs(64 * 500)...)
+		f.start()
+		advance(time.Second)
+
+		for i := range 20 {
+			f.inbox.store(consumer.Failure{Message: msg(fmt.Sprint("stored-", i)), Reason: consumer.ReasonFailed, Attempts: 1, RetryIn: time.Millisecond})
+		}
+		due := time.Now()
+		for len(f.inbox.setAside()) > 0 && time.Since(due) < time.Minute {
+			advance(100 * time.Millisecond)
+		}
+		t.Log("the retries took", time.Since(due))
+		require.LessOrEqual(t, time.Since(due), 7*time.Second)
 	})
 }
