@@ -6,7 +6,7 @@
 alter table ackafter.pauses add column for_recovery pg_catalog.bool;
 
 comment on column ackafter.pauses.for_recovery is
-	'The pause holds the scheduled events of an open recovery, for dispatchers that do not read recovery_open. Others ignore it.';
+	'True: the pause holds the events of an open recovery, only for dispatchers that do not read recovery_open. False: it is also an operator''s. Null: it is only that.';
 
 insert into ackafter.features (name, version) values ('recovery_pauses', 1);
 
