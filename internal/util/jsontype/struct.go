@@ -70,18 +70,14 @@ func (s *Struct) collect(t reflect.Type, outer []reflect.Type) {
 	}
 	for i := range t.NumField() {
 		f := t.Field(i)
-		direct := f.Type
-		if direct.Kind() == reflect.Pointer && direct.Name() == "" {
-			direct = direct.Elem()
-		}
+		direct := directType(f)
 		isStruct := direct.Kind() == reflect.Struct
-		isVisible := f.IsExported() || (f.Anonymous && isStruct)
 		tag := f.Tag.Get("json")
 		name, rest, _ := strings.Cut(tag, ",")
 		options := strings.Split(rest, ",")
 		embeds := slices.Contains(options, "embed")
 		switch {
-		case tag == "-" || !isVisible:
+		case tag == "-" || !isVisible(f):
 		case name == "" && isStruct && (f.Anonymous || embeds):
 			if outer == nil {
 				s.promoting = append(s.promoting, i)
@@ -103,6 +99,19 @@ func (s *Struct) collect(t reflect.Type, outer []reflect.Type) {
 			})
 		}
 	}
+}
+
+// directType returns the type of f, without an unnamed pointer.
+func directType(f reflect.StructField) reflect.Type {
+	if f.Type.Kind() == reflect.Pointer && f.Type.Name() == "" {
+		return f.Type.Elem()
+	}
+	return f.Type
+}
+
+// isVisible reports whether JSON can read f, or the fields that f promotes.
+func isVisible(f reflect.StructField) bool {
+	return f.IsExported() || (f.Anonymous && directType(f).Kind() == reflect.Struct)
 }
 
 // dropHidden keeps at most one field of each name: the least nested one, or of several such the only one whose tag has the name.
