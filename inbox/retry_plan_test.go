@@ -139,7 +139,8 @@ func TestIdlePollPassesNoDeadRows(t *testing.T) {
 	b.MustExec(t, "delete from %s.failed_messages")
 
 	drain := newDrain(0)
-	require.Less(t, b.fewestPages(func() { require.Nil(t, b.retry(drain)) }), 10)
+	// The planner reads a page of each empty index. Passing the dead rows takes about 100.
+	require.Less(t, b.fewestPages(func() { require.Nil(t, b.retry(drain)) }), 20)
 }
 
 // The server keeps the plan that it chose for the empty table.
