@@ -62,6 +62,22 @@ func TestQuietStreamWaitsForOneShortTurnOfEachBusyOne(t *testing.T) {
 	}
 }
 
+// A worker that waited with a message would need a session for only that one.
+func TestRunningSessionsFinishAShortBacklog(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const streams = 12
+		f := newFixture(t)
+		f.onStreams(streams)
+		f.cfg.Workers = 10
+		f.cfg.MaxTransactions = 2
+		f.cfg.Handler = slow(time.Millisecond)
+		f.broker.Publish(msgs(streams * 15)...)
+		f.start()
+		f.finish()
+		require.LessOrEqual(t, f.inbox.sessions(), 4*streams)
+	})
+}
+
 func TestBacklogsTakeLongTurns(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		f := newFixture(t)
