@@ -30,9 +30,9 @@ func (s Subscriber) Cutoff(deletedBefore time.Time) time.Time {
 	return cutoff
 }
 
-// ErrUnknownOrder refuses a subscriber that has records and no row in horizons. The stored data does not show
+// ErrUnknownOrder refuses a subscriber that has or had records, and no row in horizons. The stored data does not show
 // whether the program that wrote them relied on messages overtaking each other.
-var ErrUnknownOrder = errors.New("this subscriber has deduplication records from inbox.Once, an import or a runner that may have kept no order: " +
+var ErrUnknownOrder = errors.New("this subscriber has, or has had, deduplication records from inbox.Once, an import or a runner that may have kept no order: " +
 	"set consumer.Config.Unordered to let messages overtake a failed or postponed one; " +
 	"or set MinKeep, such as to a day but below the retention period, to confirm that they should wait, " +
 	"also for the stored messages that `ackafter failures` lists")
