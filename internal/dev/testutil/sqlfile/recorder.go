@@ -2,12 +2,16 @@ package sqlfile
 
 import (
 	"context"
+	"encoding/binary"
+	"net"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
@@ -28,7 +32,10 @@ func NewRecorder(t *testing.T, db *pgtest.DB) *Recorder {
 	t.Helper()
 	r := new(Recorder)
 	cfg := db.Config()
-	cfg.ConnConfig.Tracer = tracer{r}
+	cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec // a cached statement would be sent only once
+	cfg.ConnConfig.AfterNetConnect = func(_ context.Context, _ *pgconn.Config, conn net.Conn) (net.Conn, error) {
+		return recordedConn{conn, r}, nil
+	}
 	var err error
 	r.Pool, err = pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
@@ -56,21 +63,26 @@ func (r *Recorder) record(sql string) {
 	r.sent = append(r.sent, sql)
 }
 
-// tracer records single statements and those of batches.
-type tracer struct{ *Recorder }
-
-func (t tracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
-	t.record(data.SQL)
-	return ctx
+// recordedConn reads the statements from the protocol, because a tracer misses those that are sent with pgconn.
+type recordedConn struct {
+	net.Conn
+	recorder *Recorder
 }
 
-func (t tracer) TraceBatchStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
-	for _, query := range data.Batch.QueuedQueries {
-		t.record(query.SQL)
+// Write relies on pgconn to write whole messages. The startup message has no type, and begins with zero.
+func (c recordedConn) Write(messages []byte) (int, error) {
+	for rest := messages; len(rest) > 0 && rest[0] != 0; {
+		end := 1 + binary.BigEndian.Uint32(rest[1:])
+		kind, body := rest[0], rest[5:end]
+		var query pgproto3.Query
+		var parse pgproto3.Parse
+		switch {
+		case kind == 'Q' && query.Decode(body) == nil:
+			c.recorder.record(query.String)
+		case kind == 'P' && parse.Decode(body) == nil:
+			c.recorder.record(parse.Query)
+		}
+		rest = rest[end:]
 	}
-	return ctx
+	return c.Conn.Write(messages)
 }
-
-func (tracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData)     {}
-func (tracer) TraceBatchQuery(context.Context, *pgx.Conn, pgx.TraceBatchQueryData) {}
-func (tracer) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEndData)     {}

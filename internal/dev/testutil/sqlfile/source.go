@@ -23,8 +23,8 @@ var (
 )
 
 // missingSQL returns the string expressions of the package in dir that look like SQL, but are part of
-// none of the statements.
-func missingSQL(dir string, statements []string) (missing []string, err error) {
+// none of the statements and contain none of the omitted texts.
+func missingSQL(dir string, statements []string, omitted ...string) (missing []string, err error) {
 	positions := gotoken.NewFileSet()
 	files, err := parsePackage(positions, dir)
 	if err != nil {
@@ -42,7 +42,9 @@ func missingSQL(dir string, statements []string) (missing []string, err error) {
 			if !looksLikeSQL.MatchString(text) || privilege.MatchString(text) {
 				return true
 			}
-			if !slices.ContainsFunc(statements, func(s string) bool { return contains(s, text) }) {
+			isListed := slices.ContainsFunc(statements, func(s string) bool { return contains(s, text) })
+			isOmitted := slices.ContainsFunc(omitted, func(part string) bool { return strings.Contains(text, part) })
+			if !isListed && !isOmitted {
 				missing = append(missing, fmt.Sprintf("%s: %.80q", positions.Position(n.Pos()), text))
 			}
 			return false

@@ -35,6 +35,7 @@ const (
 type File struct {
 	db         *pgtest.DB
 	statements []statement
+	omitted    []string
 }
 
 type statement struct{ name, variant, sql string }
@@ -52,6 +53,10 @@ func (f *File) AddVariant(name, variant, sql string) {
 		f.statements = append(f.statements, statement{name, variant, sql})
 	}
 }
+
+// Omit lets the source have SQL that f lacks, if it contains part. It is for statements that a test cannot make the
+// package send, such as those for Citus.
+func (f *File) Omit(part string) { f.omitted = append(f.omitted, part) }
 
 // Check fails unless the server accepts every statement, none has a parameter of the library's own types, the
 // source of the package in the working directory has no SQL that is missing from f, and the checked-in file is
@@ -80,7 +85,7 @@ func (f *File) Check(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, unportable, pgtest.OwnTypesRemedy)
 
-	missing, err := missingSQL(".", all)
+	missing, err := missingSQL(".", all, f.omitted...)
 	require.NoError(t, err)
 	require.Empty(t, missing, "add the statements with this SQL to %s, and run `make sql`", t.Name())
 
