@@ -18,7 +18,7 @@ var errFailuresHidden = fmt.Errorf("inbox: %w: row-level security hides rows of 
 // transaction that has no handler, because it changes planner settings.
 func (s *session) checkRowSecurity(ctx context.Context) error {
 	conn := s.conn.Pooled
-	table := pgx.Identifier{s.in.cfg.Schema, "failed_messages"}.Sanitize()
+	table := pgtext.Table(s.in.cfg.Schema, "failed_messages")
 	var applies bool
 	err := conn.QueryRow(ctx, `select pg_catalog.row_security_active($1::text)`, pgx.QueryExecModeExec, table).Scan(&applies)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -19,7 +20,7 @@ func checkNewSubscriber(ctx context.Context, db migrations.Queryer, schema, subs
 	if !strings.ContainsFunc(subscriber, unicode.IsControl) {
 		return nil
 	}
-	table := pgx.Identifier{schema, "processed_messages"}.Sanitize()
+	table := pgtext.Table(schema, "processed_messages")
 	var hasRecords bool
 	err := db.QueryRow(ctx, `select exists (select from `+table+` where subscriber_id = $1::text)`,
 		pgx.QueryExecModeExec, subscriber).Scan(&hasRecords)

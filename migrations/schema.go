@@ -23,7 +23,8 @@ func resolveSchema(schema string) (string, error) {
 	return schema, nil
 }
 
-// inSchema rewrites the text of an SQL file for another schema.
+// inSchema rewrites the text of an SQL file for another schema. The files have no placeholder for
+// pgtext.InSchema, because other migration tools run them as they are.
 func inSchema(sql, schema string) string {
 	if schema == DefaultSchema {
 		return sql

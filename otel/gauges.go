@@ -13,7 +13,7 @@ type gauge struct {
 	name, unit, description string
 	keys                    []attribute.Key
 	table                   string
-	query                   string // %[1]s is the table, %[2]s failed_messages; each row is an array of attribute values and a number
+	query                   string // {schema} is the schema; each row is an array of attribute values and a number
 	instrument              metric.Float64Observable
 }
 

@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
 )
@@ -133,8 +134,7 @@ func readGauges(ctx context.Context, pool *pgxpool.Pool, schema string, gauges [
 	var batch pgx.Batch
 	for _, g := range gauges {
 		if catalog.Can("select", g.table) || g.table == failedMessages { // required, so let the server report the error
-			table := pgx.Identifier{schema, g.table}.Sanitize()
-			batch.Queue(fmt.Sprintf(g.query, table, pgx.Identifier{schema, failedMessages}.Sanitize())).Query(func(rows pgx.Rows) (err error) {
+			batch.Queue(pgtext.InSchema(schema, g.query)).Query(func(rows pgx.Rows) (err error) {
 				samples, err = pgx.AppendRows(samples, rows, g.scan)
 				return err
 			})

@@ -2,7 +2,6 @@ package outbox_test
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -66,7 +66,7 @@ func TestRejectedEventRequiresActionAtOnce(t *testing.T) {
 	backlogs, err := outbox.Status(t.Context(), s.Pool, s.Schema)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, backlogs[0].Refused)
-	gauge := fmt.Sprintf(status.SetAsideGaugeSQL, s.Schema+".failed_messages")
+	gauge := pgtext.InSchema(s.Schema, status.SetAsideGaugeSQL)
 	require.Equal(t, 2, s.Int(t, `select sum(n)::int from (`+gauge+`) gauge (labels, n) where labels[3] = 'for_good'`))
 	report, err := status.Read(t.Context(), s.Pool, s.Schema)
 	require.NoError(t, err)

@@ -81,9 +81,9 @@ func (c *Cleaner) storePeriods(ctx context.Context, tx pgx.Tx, previous, p horiz
 			continue
 		}
 		// The condition avoids a new version of the row, and a row lock, for a period that is Unset already.
-		_, err := tx.Exec(ctx, `insert into `+c.schema+`.retention (kind, keep) select $1::text, $2::interval
-where not exists (select from `+c.schema+`.retention where kind = $1::text and keep = $2::interval)
-on conflict (kind) do update set keep = excluded.keep`, kind, keep)
+		_, err := tx.Exec(ctx, c.cfg.inSchema(`insert into {schema}.retention (kind, keep) select $1::text, $2::interval
+where not exists (select from {schema}.retention where kind = $1::text and keep = $2::interval)
+on conflict (kind) do update set keep = excluded.keep`), kind, keep)
 		if err != nil {
 			return err
 		}
@@ -100,8 +100,8 @@ func (c *Cleaner) reportChange(ctx context.Context, tx pgx.Tx, kind string, from
 		return nil
 	}
 	change := fmt.Sprintf("%s: %s -> %s", kind, formatPeriod(from), formatPeriod(to))
-	_, err := tx.Exec(ctx, `insert into `+c.schema+`.operator_actions (actor, action, subscriber_id, message_id, note)
-values (coalesce(nullif($1::text, ''), current_user::text), 'retention', '', '', $2::text)`, plaintext.Short(c.cfg.Actor, 200), change)
+	_, err := tx.Exec(ctx, c.cfg.inSchema(`insert into {schema}.operator_actions (actor, action, subscriber_id, message_id, note)
+values (coalesce(nullif($1::text, ''), current_user::text), 'retention', '', '', $2::text)`), plaintext.Short(c.cfg.Actor, 200), change)
 	return err
 }
 

@@ -34,16 +34,15 @@ func (p pass) sweepStepUses(ctx context.Context) error {
 	if err != nil || catalog.Filtered(stepsTable) {
 		return err
 	}
-	sql := steprow.SQL{Schema: p.schema}
 	for after := ""; ; {
 		began := time.Now()
 		var keys []string
 		err := p.cfg.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) (err error) {
-			rows, _ := conn.Query(ctx, `select call_key from `+p.schema+`.step_uses where call_key > $1::text order by call_key limit $2::int`,
+			rows, _ := conn.Query(ctx, p.cfg.inSchema(`select call_key from {schema}.step_uses where call_key > $1::text order by call_key limit $2::int`),
 				pgx.QueryExecModeExec, after, maxRows) // CollectRows returns the error
 			keys, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			if err == nil && len(keys) > 0 {
-				_, err = sql.SweepUses(ctx, conn, keys)
+				_, err = steprow.SweepUses(ctx, conn, p.cfg.Schema, keys)
 			}
 			return err
 		})

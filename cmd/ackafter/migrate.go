@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/shared/searchpath"
 	"github.com/ackafter/ackafter/migrations"
 )
@@ -38,10 +39,10 @@ func migrate(ctx context.Context, c *invocation) error {
 // storePatterns backfills patterns and signatures by firing their trigger on older rows. It works in batches, whereas
 // a migration would lock the table for the whole time.
 func storePatterns(ctx context.Context, c *invocation) error {
-	batch := fmt.Sprintf(`with batch as (update %[1]s set error = error
-	where ctid = any (array(select ctid from %[1]s where error_signature is null limit 500 for update skip locked))
+	batch := pgtext.InSchema(c.schema, `with batch as (update {schema}."failed_messages" set error = error
+	where ctid = any (array(select ctid from {schema}."failed_messages" where error_signature is null limit 500 for update skip locked))
 	returning error_signature)
-select count(error_signature) from batch`, pgx.Identifier{c.schema, "failed_messages"}.Sanitize())
+select count(error_signature) from batch`)
 	for {
 		var stored int
 		if err := c.pool.QueryRow(ctx, batch, pgx.QueryExecModeExec).Scan(&stored); err != nil || stored == 0 {

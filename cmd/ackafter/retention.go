@@ -8,10 +8,9 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/ackafter/ackafter/internal/operator"
 	service "github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/shared/horizon"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/retention"
@@ -95,7 +94,7 @@ func checkKeepUnit(ctx context.Context, c *invocation, text string, keep time.Du
 	}
 	likelyMonths := keep <= 24*time.Minute || (keep%(12*time.Minute) == 0 && keep%time.Hour != 0)
 	var ambiguous bool
-	err := c.pool.QueryRow(ctx, `select coalesce(bool_or(keep >= '1 day'), $1) from `+pgx.Identifier{c.schema, "retention"}.Sanitize()+
+	err := c.pool.QueryRow(ctx, `select coalesce(bool_or(keep >= '1 day'), $1) from `+pgtext.Table(c.schema, "retention")+
 		` where kind = 'processed' and keep <> $2::interval`, likelyMonths, horizon.Unset).Scan(&ambiguous)
 	if ambiguous {
 		return usagef("--keep %q %w", text, operator.ErrAmbiguous)

@@ -24,7 +24,7 @@ var ErrTimersChanged = errors.New("an event with this ID was scheduled, moved or
 
 // Record adds an action that concerns no single message to the history. An empty actor means the database role.
 func Record(ctx context.Context, tx pgx.Tx, schema, actor, action, subscriber, note string) error {
-	_, err := tx.Exec(ctx, `insert into `+pgx.Identifier{schema, "operator_actions"}.Sanitize()+` (actor, action, subscriber_id, message_id, note)
+	_, err := tx.Exec(ctx, `insert into `+pgtext.Table(schema, "operator_actions")+` (actor, action, subscriber_id, message_id, note)
 values (coalesce(nullif($1::text, ''), current_user::text), $2::text, $3::text, '', $4::text)`,
 		pgx.QueryExecModeExec, plaintext.Short(actor, 200), action, subscriber, note)
 	return err
@@ -59,7 +59,7 @@ func ReadTimers(ctx context.Context, pool *pgxpool.Pool, schema, id string) (tim
 func readTimers(ctx context.Context, tx pgx.Tx, schema, id string) (timers Timers, err error) {
 	rows, _ := tx.Query(ctx, `select destination, aggregatetype, coalesce(aggregateid, ''), not_before, count(*) over (),
 	sum(hashtextextended(concat(seq, ' ', extract(epoch from not_before)), 0)) over ()::text
-from `+pgx.Identifier{schema, "outbox_scheduled"}.Sanitize()+` where id = $1::text order by not_before limit $2::int`,
+from `+pgtext.Table(schema, "outbox_scheduled")+` where id = $1::text order by not_before limit $2::int`,
 		pgx.QueryExecModeDescribeExec, pgtext.Sanitize(id), maxTimers)
 	var t Timer
 	_, err = pgx.ForEachRow(rows, []any{&t.Destination, &t.Topic, &t.Key, &t.Due, &timers.Count, &timers.Revision}, func() error {

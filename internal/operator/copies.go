@@ -11,6 +11,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/shared/failedrow"
 )
@@ -77,7 +78,7 @@ func BulkCopyWarning(ctx context.Context, pool *pgxpool.Pool, schema string, f f
 		if err != nil || l.Remote {
 			return err
 		}
-		rows, _ := tx.Query(ctx, inSchema(overtakenSQL, schema), pgx.QueryExecModeExec, f.Subscriber)
+		rows, _ := tx.Query(ctx, pgtext.InSchema(schema, overtakenSQL), pgx.QueryExecModeExec, f.Subscriber)
 		originals, err = pgx.CollectRows(rows, pgx.RowToStructByPos[failures.Match])
 		return err
 	})

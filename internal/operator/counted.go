@@ -25,7 +25,7 @@ type Counted struct {
 }
 
 // lastSequenceSQL uses the index failed_messages_newest.
-const lastSequenceSQL = `select coalesce(max(sequence - 0), 0) from {table}`
+const lastSequenceSQL = `select coalesce(max(sequence - 0), 0) from {schema}."failed_messages"`
 
 // BeginCount returns the bounds of a count of failed or discarded messages. The caller then sets Messages.
 func BeginCount(ctx context.Context, pool *pgxpool.Pool, schema string, discarded bool) (c Counted, err error) {

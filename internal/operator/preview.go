@@ -77,6 +77,6 @@ func readPreviews(ctx context.Context, pool *pgxpool.Pool, schema, stored string
 	sql := fmt.Sprintf(`select substr(message_key, 1, %[1]d), substr(body, 1, %[1]d), coalesce(actor, ''), coalesce(note, '')
 from unnest($1::text[], $2::text[]) with ordinality m (subscriber, id, n)
 left join lateral (%[2]s limit 1) stored on true
-order by n`, previewBytes, inSchema(stored, schema))
+order by n`, previewBytes, stored)
 	return queryFailed(ctx, pool, schema, pgx.RowToStructByPos[Preview], sql, subscribers, ids)
 }

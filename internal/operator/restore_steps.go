@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/link/replay"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/shared/failedrow"
 	"github.com/ackafter/ackafter/migrations"
@@ -48,7 +49,7 @@ func StartedSteps(ctx context.Context, pool *pgxpool.Pool, schema string, f Step
 		return nil, err
 	}
 	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) (err error) {
-		rows, _ := tx.Query(ctx, inSchema(startedStepsSQL, schema), replay.StepError, f.Scope, f.Step, f.Since)
+		rows, _ := tx.Query(ctx, pgtext.InSchema(schema, startedStepsSQL), replay.StepError, f.Scope, f.Step, f.Since)
 		all, err = pgx.CollectRows(rows, pgx.RowToStructByPos[StartedStep])
 		return err
 	})
@@ -66,7 +67,7 @@ where (r.scope, r.scope_id, r.step) = ($1::text, $2::text, $3::text) order by 1,
 // MessagesOfStep returns the messages that use a step, and are set aside because their handler has failed.
 func MessagesOfStep(ctx context.Context, pool *pgxpool.Pool, schema string, id StepID) (all []failures.Match, err error) {
 	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
-		rows, _ := tx.Query(ctx, inSchema(messagesOfStepSQL, schema), id.Scope, id.ID, id.Step)
+		rows, _ := tx.Query(ctx, pgtext.InSchema(schema, messagesOfStepSQL), id.Scope, id.ID, id.Step)
 		var m failures.Match
 		_, err := pgx.ForEachRow(rows, []any{&m.Subscriber, &m.ID}, func() error {
 			all = append(all, m)

@@ -12,7 +12,7 @@ import (
 
 // These statements select the kind of each subscriber's row in the table retention, and its consumer.Config.MinKeep.
 const (
-	minKeepsSQL   = `select $2::text || subscriber_id as kind, horizon from %s.horizons`
+	minKeepsSQL   = `select $2::text || subscriber_id as kind, horizon from {schema}.horizons`
 	noMinKeepsSQL = `select ''::text as kind, null::interval as horizon where false`
 )
 
@@ -22,9 +22,9 @@ const (
 const periodsSQL = `select kind, round(extract(epoch from case when starts_with(kind, $2::text) then greatest(keep, schema_keep, horizon)
 		else nullif(keep, $1::interval) end)::numeric / 86400, 3)::float8 as keep_days,
 	cleaned_at as last_cleaned, examined_until
-from (select kind::text collate "default" as kind, keep, cleaned_at, examined_until from %s.retention) recorded
+from (select kind::text collate "default" as kind, keep, cleaned_at, examined_until from {schema}.retention) recorded
 	full join (select kind collate "default" as kind, horizon from min_keeps) needed using (kind)
-	left join (select max(nullif(keep, $1::interval)) as schema_keep from %s.retention
+	left join (select max(nullif(keep, $1::interval)) as schema_keep from {schema}.retention
 		where kind in ('` + horizon.Processed + `', '` + horizon.Confirmed + `') having bool_or(kind = '` + horizon.Confirmed + `')) whole on true
 where keep is not null or horizon > schema_keep
 order by kind collate "C"`

@@ -2,30 +2,30 @@ package operator
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
-// In these statements, %[1]s is the schema, $1 lists subscribers, and $2 lists message IDs. They use no join,
+// In these statements, $1 lists subscribers, and $2 lists message IDs. They use no join,
 // because Citus may have distributed processed_messages.
 const (
 	ofMessagesSQL = ` where subscriber_id = any ($1::text[]) and message_id = any ($2::text[])`
 
-	statesSQL = `select subscriber_id, message_id, 'processed', processed_at from %[1]s.processed_messages` + ofMessagesSQL + `
-union all select subscriber_id, message_id, 'set_aside', failed_at from %[1]s.failed_messages` + ofMessagesSQL + `
-union all select subscriber_id, message_id, 'discarded', discarded_at from %[1]s.discarded_messages` + ofMessagesSQL
+	statesSQL = `select subscriber_id, message_id, 'processed', processed_at from {schema}.processed_messages` + ofMessagesSQL + `
+union all select subscriber_id, message_id, 'set_aside', failed_at from {schema}.failed_messages` + ofMessagesSQL + `
+union all select subscriber_id, message_id, 'discarded', discarded_at from {schema}.discarded_messages` + ofMessagesSQL
 
 	// discardActionsSQL finds the messages whose discarded copy has expired.
 	discardActionsSQL = `
 union all select subscriber_id, message_id, 'discarded', acted_at
 from (select distinct on (subscriber_id, message_id) subscriber_id, message_id, action, acted_at
-	from %[1]s.operator_actions` + ofMessagesSQL + ` order by subscriber_id, message_id, id desc) latest
+	from {schema}.operator_actions` + ofMessagesSQL + ` order by subscriber_id, message_id, id desc) latest
 where action = 'discard'`
 )
 
@@ -81,7 +81,7 @@ func readSightings(ctx context.Context, tx pgx.Tx, schema string, messages []fai
 	var m failures.Match
 	var state failures.State
 	var at time.Time
-	rows, _ := tx.Query(ctx, fmt.Sprintf(sql, pgx.Identifier{schema}.Sanitize()), pgx.QueryExecModeDescribeExec, subscribers, ids)
+	rows, _ := tx.Query(ctx, pgtext.InSchema(schema, sql), pgx.QueryExecModeDescribeExec, subscribers, ids)
 	_, err = pgx.ForEachRow(rows, []any{&m.Subscriber, &m.ID, &state, &at}, func() error {
 		if seen[m] == nil {
 			seen[m] = sightings{}

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 
 	"github.com/jackc/pgx/v5"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/app/periodic"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 )
 
 const (
@@ -24,8 +24,8 @@ var tickID = regexp.MustCompile(`^(.+)-(\d{4}-\d\d-\d\dT[\d:.]+Z)$`)
 
 // tickSQL returns no row unless the job exists, because the IDs of other messages can end with a time too.
 const tickSQL = `select ($4::text::timestamptz = any (skipped)) is true,
-	exists (select from %[1]s.operator_actions where subscriber_id = job.subscriber_id and message_id = $2::text and action = $5::text)
-from %[1]s.periodic_jobs job
+	exists (select from {schema}.operator_actions where subscriber_id = job.subscriber_id and message_id = $2::text and action = $5::text)
+from {schema}.periodic_jobs job
 where name = $3::text and $1::text in ('', subscriber_id)
 order by 1 desc, 2 desc`
 
@@ -38,7 +38,7 @@ func WhyUnknown(ctx context.Context, pool *pgxpool.Pool, schema, subscriber, id 
 	}
 	job, at := match[1], match[2]
 	var skipped, dismissed bool
-	sql := fmt.Sprintf(tickSQL, pgx.Identifier{schema}.Sanitize())
+	sql := pgtext.InSchema(schema, tickSQL)
 	err := pool.QueryRow(ctx, sql, pgx.QueryExecModeExec, subscriber, id, job, at, string(periodic.Dismiss)).Scan(&skipped, &dismissed)
 	switch {
 	case err != nil:

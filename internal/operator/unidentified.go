@@ -10,6 +10,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
@@ -40,7 +41,7 @@ func BulkRetryWarning(ctx context.Context, pool *pgxpool.Pool, schema string, f 
 		f.Reasons = []consumer.Reason{consumer.ReasonFailed, consumer.ReasonPermanent}
 	}
 	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx, `select array(select message_id from `+pgx.Identifier{schema, "failed_messages"}.Sanitize()+`
+		return tx.QueryRow(ctx, `select array(select message_id from `+pgtext.Table(schema, "failed_messages")+`
 where starts_with(message_id, $1) and reason::text = any ($2::text[]) and $3 in ('', subscriber_id) limit $4)`,
 			pgx.QueryExecModeDescribeExec, unidentifiedPrefix, f.Reasons, f.Subscriber, maxIDs).Scan(&f.IDs)
 	})

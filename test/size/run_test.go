@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/link/heartbeat"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/shared/workertable"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/steps"
@@ -69,9 +70,9 @@ func endPause(t *testing.T, db *database) string {
 	return post("/end-pause?subscriber=billing", "revision="+revision[1], "").run(t, db)
 }
 
-func gauge(name, sql, table string) task {
+func gauge(name, sql string) task {
 	return task{"gauge " + name, "SELECT [1-9]", func(t *testing.T, db *database) string {
-		tag, err := db.pool.Exec(t.Context(), fmt.Sprintf(sql, "ackafter."+table, "ackafter.failed_messages"))
+		tag, err := db.pool.Exec(t.Context(), pgtext.InSchema("ackafter", sql))
 		require.NoError(t, err)
 		return tag.String()
 	}}

@@ -2,12 +2,12 @@ package status
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
@@ -36,7 +36,7 @@ select to_timestamp(start), seconds, coalesce(handled, 0), coalesce(failed, 0),
 	coalesce(partition_lag, 0) / seconds + coalesce(queue_lag, 0) / ceil(seconds / 60), coalesce(delay, 0)
 from intervals left join (select floor(date_part('epoch', minute) / $2) * $2 as start, sum(handled)::int8 as handled,
 		sum(failed)::int8 as failed, sum(partition_lag_seconds) as partition_lag, sum(queue_lag)::float8 as queue_lag, max(delay_seconds) as delay
-	from %[1]s where minute >= (select to_timestamp(min(start)) from intervals) and $1::text in ('', subscriber_id)
+	from {schema}."worker_activity" where minute >= (select to_timestamp(min(start)) from intervals) and $1::text in ('', subscriber_id)
 		and subscriber_id <> all ($4::text[]) group by 1) sums using (start)
 order by start`
 
@@ -57,7 +57,7 @@ func (s *Status) ReadActivity(ctx context.Context, pool *pgxpool.Pool, schema, s
 			return err
 		}
 		a = &Activity{}
-		sql := fmt.Sprintf(activitySQL, pgx.Identifier{schema, table}.Sanitize())
+		sql := pgtext.InSchema(schema, activitySQL)
 		rows, _ := tx.Query(ctx, sql, pgx.QueryExecModeDescribeExec, subscriber, width.Seconds(), n, omitted)
 		a.Intervals, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Interval])
 		return err

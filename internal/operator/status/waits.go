@@ -151,7 +151,7 @@ func (r *reader) unfinished(ctx context.Context) {
 	s.OpenSteps = count(OpenSteps, "steps", openStepsSQL, "external call has", "external calls have",
 		"%s an unknown outcome, the oldest for %s", "List them with `ackafter steps`.")
 
-	orphansSQL := `select r.finished_at ` + steprow.SQL{Schema: "{schema}", Catalog: r.catalog}.Unused() + ` and r.finished_at <= now() - $2::interval`
+	orphansSQL := `select r.finished_at ` + steprow.SQL{Catalog: r.catalog}.Unused() + ` and r.finished_at <= now() - $2::interval`
 	count(Orphans, "steps", orphansSQL, "external call has", "external calls have",
 		"%s taken effect without committed work, the oldest %s ago", "List them with `ackafter steps orphans`.")
 

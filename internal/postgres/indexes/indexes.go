@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
@@ -66,12 +67,12 @@ end $index$;`, match[3], SmallTable, statement)
 // CreateSQL returns the statement that builds i concurrently.
 func (i Index) CreateSQL(schema string) string {
 	return fmt.Sprintf("create index concurrently if not exists %s on %s %s",
-		i.Name, pgx.Identifier{schema, i.Table}.Sanitize(), strings.Join(strings.Fields(i.Definition), " "))
+		i.Name, pgtext.Table(schema, i.Table), strings.Join(strings.Fields(i.Definition), " "))
 }
 
 // DropSQL returns the statement that removes i concurrently.
 func (i Index) DropSQL(schema string) string {
-	return "drop index concurrently if exists " + pgx.Identifier{schema, i.Name}.Sanitize()
+	return "drop index concurrently if exists " + pgtext.Table(schema, i.Name)
 }
 
 // Gap is an index that queries cannot use yet.

@@ -1,4 +1,4 @@
-// Package pgtext converts Go strings and durations to values that PostgreSQL accepts.
+// Package pgtext converts Go strings and durations to values and names that PostgreSQL accepts.
 package pgtext
 
 import (

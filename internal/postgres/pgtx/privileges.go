@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/rowsecurity"
 )
 
@@ -88,11 +89,11 @@ func (c Catalog) Check(needed Grants) error {
 			continue
 		}
 		if !c.HasTable(name) {
-			return fmt.Errorf("%w, %s: %s", errNoTable, pgx.Identifier{c.schema, name}.Sanitize(), migrateRemedy)
+			return fmt.Errorf("%w, %s: %s", errNoTable, pgtext.Table(c.schema, name), migrateRemedy)
 		}
 		missing := slices.DeleteFunc(needed.On(name), func(p string) bool { return c.Can(p, name) || c.canOnColumns(p, name) })
 		if slices.ContainsFunc(missing, func(p string) bool { return !c.hasSubject(p, name) }) {
-			return fmt.Errorf("%w in %s: %s", errNoColumn, pgx.Identifier{c.schema, name}.Sanitize(), migrateRemedy)
+			return fmt.Errorf("%w in %s: %s", errNoColumn, pgtext.Table(c.schema, name), migrateRemedy)
 		}
 		if len(missing) > 0 {
 			statements = append(statements,

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 )
 
 // Remedy ends an error about hidden rows.
@@ -31,7 +33,7 @@ type DB interface {
 // and a LIMIT, select the rows; see [Plan.HidesRowsOf] for their conditions. Unless row-level security
 // applies to the role, Hides does not read the table.
 func Hides(ctx context.Context, db DB, schema, table, clauses string) (bool, error) {
-	name := pgx.Identifier{schema, table}.Sanitize()
+	name := pgtext.Table(schema, table)
 	var mayHide bool
 	err := db.QueryRow(ctx, UsedSQL+` and pg_catalog.row_security_active($3::text)`, pgx.QueryExecModeExec, schema, table, name).Scan(&mayHide)
 	if err != nil || !mayHide {

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
@@ -130,7 +131,7 @@ func (m *Monitor) queryRow(ctx context.Context, db DB, sql string, args []any, d
 	return nil
 }
 
-func (m *Monitor) table() string { return pgx.Identifier{m.Column.Schema, m.Column.Table}.Sanitize() }
+func (m *Monitor) table() string { return pgtext.Table(m.Column.Schema, m.Column.Table) }
 
 // expand fills in the placeholders of sql. name is the sequence's qualified name as the server quotes it.
 func (m *Monitor) expand(sql, name string) string {

@@ -3,7 +3,6 @@ package checkpointtable
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/link/checkpoint"
 	"github.com/ackafter/ackafter/internal/link/replay"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/shared/failedrow"
 )
 
@@ -67,7 +67,7 @@ func (g *Gate) HeldKeys(ctx context.Context, conn *pgxpool.Conn) ([][]byte, erro
 		args = append(args, v.restoredAt)
 	}
 	held := heldKeys{verdictAt: v.readAt, restoredAt: v.restoredAt}
-	rows, _ := conn.Query(ctx, strings.ReplaceAll(sql, "{schema}", pgx.Identifier{g.schema}.Sanitize()), args...)
+	rows, _ := conn.Query(ctx, pgtext.InSchema(g.schema, sql), args...)
 	var subscriber string
 	var key []byte
 	_, err := pgx.ForEachRow(rows, []any{&subscriber, &key}, func() error {

@@ -75,7 +75,7 @@ const (
 var ReadGrants = pgtx.Grants{"checkpoints": "select"}
 
 // Name returns the quoted name of the table.
-func Name(schema string) string { return pgx.Identifier{schema, "checkpoints"}.Sanitize() }
+func Name(schema string) string { return pgtext.Table(schema, "checkpoints") }
 
 // Read returns all rows. conn may be in a transaction.
 func Read(ctx context.Context, conn *pgx.Conn, schema string) ([]checkpoint.Row, error) {

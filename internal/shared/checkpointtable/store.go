@@ -11,6 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/link/checkpoint"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
@@ -26,7 +27,7 @@ func New(pool *pgxpool.Pool, schema string) *Table {
 	return &Table{pool: pool, schema: schema}
 }
 
-func (t *Table) history() string { return pgx.Identifier{t.schema, "operator_actions"}.Sanitize() }
+func (t *Table) history() string { return pgtext.Table(t.schema, "operator_actions") }
 
 // Store has the methods of checkpoint.Store, except for Check. Its values are comparable.
 type Store struct {

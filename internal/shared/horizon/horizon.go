@@ -14,6 +14,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
@@ -52,11 +53,11 @@ func Nanoseconds(interval string) string {
 // CheckKeep returns an error unless keep exceeds the recorded horizon of every subscriber that has no
 // period of its own.
 func CheckKeep(ctx context.Context, tx pgx.Tx, schema string, keep time.Duration) error {
-	table := pgx.Identifier{schema, "horizons"}.Sanitize()
+	table := pgtext.Table(schema, "horizons")
 	var subscriber string
 	var horizon int64
 	err := tx.QueryRow(ctx, `select subscriber_id, `+Nanoseconds("horizon")+` from `+table+`
-where horizon >= $1::interval and $2::text || subscriber_id not in (select kind from `+pgx.Identifier{schema, "retention"}.Sanitize()+`)
+where horizon >= $1::interval and $2::text || subscriber_id not in (select kind from `+pgtext.Table(schema, "retention")+`)
 order by horizon desc limit 1`, keep, SubscriberPrefix).Scan(&subscriber, &horizon)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil

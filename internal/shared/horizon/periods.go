@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
@@ -41,7 +42,7 @@ type Periods map[string]time.Duration
 
 // ReadPeriods returns the recorded periods, except one that is [Unset].
 func ReadPeriods(ctx context.Context, db pgtx.Querier, schema string) (Periods, error) {
-	rows, err := db.Query(ctx, `select kind, `+Nanoseconds("keep")+` from `+pgx.Identifier{schema, "retention"}.Sanitize(), pgx.QueryExecModeExec)
+	rows, err := db.Query(ctx, `select kind, `+Nanoseconds("keep")+` from `+pgtext.Table(schema, "retention"), pgx.QueryExecModeExec)
 	if err != nil {
 		return nil, err
 	}

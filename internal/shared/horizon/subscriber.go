@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 )
 
 // Subscriber interprets the retention cutoff for one subscriber. The zero value leaves it unchanged.
@@ -41,7 +42,7 @@ var ErrUnknownOrder = errors.New("this subscriber has, or has had, deduplication
 // known only if the subscriber had no row here when it started, and nowIfNew found no trace of it.
 // A row without the time errs on the side of late messages.
 func record(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) (time.Time, error) {
-	horizons := pgx.Identifier{schema, "horizons"}.Sanitize()
+	horizons := pgtext.Table(schema, "horizons")
 	var firstRun pgtype.Timestamptz
 	err := tx.QueryRow(ctx, `delete from `+horizons+` where subscriber_id = $1::text returning first_run`,
 		pgx.QueryExecModeExec, p.Subscriber).Scan(&firstRun)
@@ -62,8 +63,8 @@ func record(ctx context.Context, tx pgx.Tx, schema string, p consumer.Plan) (tim
 // nowIfNew returns the current time, or null if the subscriber has a deduplication record or has lost one. An app's
 // cleaner starts beside its runner, and can delete the last record first. It then raises the subscriber's own cutoff.
 func nowIfNew(ctx context.Context, tx pgx.Tx, schema, subscriber string) (now pgtype.Timestamptz, err error) {
-	records := pgx.Identifier{schema, "processed_messages"}.Sanitize()
-	retention := pgx.Identifier{schema, "retention"}.Sanitize()
+	records := pgtext.Table(schema, "processed_messages")
+	retention := pgtext.Table(schema, "retention")
 	err = tx.QueryRow(ctx, `select case when (select max(message_id) from `+records+` where subscriber_id = $1::text) is null
 	and (select deleted_before from `+retention+` where kind = '`+SubscriberPrefix+`' || $1::text) is null then now() end`,
 		pgx.QueryExecModeExec, subscriber).Scan(&now)

@@ -5,8 +5,7 @@ import (
 	"database/sql/driver"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -25,7 +24,7 @@ type Change struct {
 // Statement returns the SQL and arguments of c. schema applies if c has none. If it is empty, the first
 // argument is c, so that the transaction or the connection can still supply one.
 func (c *Change) Statement(schema string) (sql string, args []any) {
-	table := pgx.Identifier{cmp.Or(c.Schema, schema, migrations.DefaultSchema), ScheduledTable}.Sanitize()
+	table := pgtext.Table(cmp.Or(c.Schema, schema, migrations.DefaultSchema), ScheduledTable)
 	args = []any{c.ID}
 	if schema == "" {
 		args[0] = c

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/wakeup"
 	"github.com/ackafter/ackafter/migrations"
 )
@@ -32,13 +33,14 @@ type IDReader interface {
 }
 
 const (
+	into  = `insert into {schema}.`
 	names = `shard, destination, id, aggregatetype, aggregateid, type,
 	tracingspancontext, header_keys, header_values, payload`
 	headerValues = `nullif(header_values, '')::bytea[]`
 	values       = `
 select shard, destination, id, topic, nullif(key, ''), type,
 	nullif(trace, ''), nullif(header_keys, '')::text[], ` + headerValues + `, `
-	columns = `.outbox (` + names + `)` + values
+	columns = `outbox (` + names + `)` + values
 
 	// The locks are taken in order, so that two inserts cannot deadlock.
 	lockEach = `
@@ -51,7 +53,7 @@ from json_to_recordset($1::text::json -> 'rows') as given (shard int2, destinati
 	key text, type text, trace text, header_keys text, header_values text, body text, not_before timestamptz)`
 	lockJSON = lockEach + `json_array_elements_text($1::text::json -> 'locks')` + inOrder
 
-	scheduledFromJSON = `.outbox_scheduled (` + names + `, not_before)` + values + `decode(body, 'base64'), not_before` + jsonRows + `
+	scheduledFromJSON = `outbox_scheduled (` + names + `, not_before)` + values + `decode(body, 'base64'), not_before` + jsonRows + `
 where not_before is not null`
 
 	fromArrays = columns + `body
@@ -72,13 +74,13 @@ func (in *Insert) SQL() string {
 func (in *Insert) verbatimSQL() string {
 	switch {
 	case in.anyScheduled():
-		return "with scheduled as (" + in.into() + scheduledFromJSON + ")\n" + in.into() + fromJSON + lockJSON + " and not_before is null"
+		return in.inSchema("with scheduled as (" + into + scheduledFromJSON + ")\n" + into + fromJSON + lockJSON + " and not_before is null")
 	case len(in.Locks) > 0:
-		return in.into() + fromJSON + lockJSON
+		return in.inSchema(into + fromJSON + lockJSON)
 	case in.Schema == "": // the common case in handlers, so it avoids an allocation
-		return "insert into " + migrations.DefaultSchema + fromJSON
+		return "insert into " + migrations.DefaultSchema + "." + fromJSON
 	}
-	return in.into() + fromJSON
+	return in.inSchema(into + fromJSON)
 }
 
 // Value implements driver.Valuer. It is called outside handlers, so missing IDs become random.
@@ -115,7 +117,7 @@ func (in *Insert) Bulk() (sql string, args []any) {
 	for _, column := range texts {
 		args = append(args, column)
 	}
-	sql = in.into() + fromArrays
+	sql = in.inSchema(into + fromArrays)
 	args = append(args, bodies)
 	if len(in.Locks) > 0 {
 		return sql + lockEach + `unnest($11::int8[])` + inOrder, append(args, in.Locks)
@@ -157,8 +159,8 @@ func (in *Insert) TakeScheduled() *Insert {
 	return scheduled
 }
 
-func (in *Insert) into() string {
-	return "insert into " + pgx.Identifier{cmp.Or(in.Schema, migrations.DefaultSchema)}.Sanitize()
+func (in *Insert) inSchema(sql string) string {
+	return pgtext.InSchema(cmp.Or(in.Schema, migrations.DefaultSchema), sql)
 }
 
 func (in *Insert) anyScheduled() bool {

@@ -13,8 +13,8 @@ func (s SQL) Orphan() string {
 // [SQL.Orphan], they do not scan the table steps. The role must be able to read step_uses.
 // "offset 0" forces an index lookup per use instead of a join.
 func (s SQL) Unused() string {
-	return `from (select distinct scope, scope_id, step from ` + s.Schema + `.step_uses where not committed) awaiting,
-	lateral (select * from ` + s.Schema + `.steps r
+	return `from (select distinct scope, scope_id, step from {schema}.step_uses where not committed) awaiting,
+	lateral (select * from {schema}.steps r
 		where (r.scope, r.scope_id, r.step) = (awaiting.scope, awaiting.scope_id, awaiting.step) offset 0) r
 where ` + s.unused()
 }
@@ -26,9 +26,9 @@ func (s SQL) unused() string {
 	}
 	// The comparison is null for a healthy step, and only false ends an AND early. "is true" therefore spares each
 	// such step the search for its message.
-	sql := `(r.state::text = ` + s.Awaited() + `) is true`
+	sql := `(r.state::text = ` + Awaited + `) is true`
 	if s.Catalog.Can("select", "failed_messages") {
-		sql += ` and not ` + s.HasMessageIn("failed_messages")
+		sql += ` and not ` + HasMessageIn("failed_messages")
 	}
 	return "(" + sql + ")"
 }
@@ -49,8 +49,8 @@ func (s SQL) onlyRequestsWithout(condition string) string {
 	}
 	// "offset 0" forces an index lookup per step. The planner expects one step, and a join would scan all keys for each.
 	uncommitted := func(expires, key string) string {
-		return fmt.Sprintf(`%s > now() and not exists (select from %s.api_idempotency k
-	where (k.tenant_id, k.operation, k.idempotency_key) = (%s) and (%s) offset 0)`, expires, s.Schema, key, condition)
+		return fmt.Sprintf(`%s > now() and not exists (select from {schema}.api_idempotency k
+	where (k.tenant_id, k.operation, k.idempotency_key) = (%s) and (%s) offset 0)`, expires, key, condition)
 	}
 	sql := `r.state in ('done', 'started', 'undoing') and ` + uncommitted("r.origin_expires_at", "r.origin_tenant, r.origin_name, r.origin_id")
 	sql += ` and not exists (select from jsonb_to_recordset(r.used_by) u (name text, id text, tenant text, expires timestamptz, idle bool)

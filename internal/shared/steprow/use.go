@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
@@ -22,27 +23,25 @@ type Use struct {
 
 // InsertSQL returns the statement that records u. Its parameters are u.Key and u.State.
 func (u Use) InsertSQL() string {
-	return `insert into ` + pgx.Identifier{u.Schema, "step_uses"}.Sanitize() + ` (call_key, state, committed) values ($1::text, $2::text, true)`
+	return `insert into ` + pgtext.Table(u.Schema, "step_uses") + ` (call_key, state, committed) values ($1::text, $2::text, true)`
 }
 
-// Awaited returns an expression for the state of the step r whose use has not committed, or null.
-func (s SQL) Awaited() string {
-	return `(select u.state from ` + s.Schema + `.step_uses u where u.call_key = r.call_key collate "C"
+// Awaited is an expression for the state of the step r whose use has not committed, or null.
+const Awaited = `(select u.state from {schema}.step_uses u where u.call_key = r.call_key collate "C"
 	group by u.state having not bool_or(u.committed) order by u.state desc limit 1)`
-}
 
 // SweepUses deletes each use of the given calls with the rows that await it, and the rows that await an
 // outcome which their step has not had. Only running work and orphans remain. It returns the keys that lost rows.
 //
 // The statement is planned for each call, because a plan for a small table would read all of it. "offset 0"
 // forces an index lookup per use, where a join could scan all steps.
-func (s SQL) SweepUses(ctx context.Context, db pgtx.Querier, keys []string) ([]string, error) {
-	rows, err := db.Query(ctx, `delete from `+s.Schema+`.step_uses u
+func SweepUses(ctx context.Context, db pgtx.Querier, schema string, keys []string) ([]string, error) {
+	rows, err := db.Query(ctx, pgtext.InSchema(schema, `delete from {schema}.step_uses u
 where u.call_key = any ($1::text[]) and (
-	(u.call_key, u.state) in (select call_key, state from `+s.Schema+`.step_uses where call_key = any ($1::text[]) and committed)
-	or not exists (select from `+s.Schema+`.steps r where (r.scope, r.scope_id, r.step) = (u.scope, u.scope_id, u.step)
+	(u.call_key, u.state) in (select call_key, state from {schema}.step_uses where call_key = any ($1::text[]) and committed)
+	or not exists (select from {schema}.steps r where (r.scope, r.scope_id, r.step) = (u.scope, u.scope_id, u.step)
 		and r.call_key = u.call_key and (r.state::text = u.state or r.finished_at is null) offset 0))
-returning u.call_key`, pgx.QueryExecModeExec, keys)
+returning u.call_key`), pgx.QueryExecModeExec, keys)
 	if err != nil {
 		return nil, err
 	}

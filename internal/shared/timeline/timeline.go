@@ -13,8 +13,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/link/origin"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
@@ -86,7 +84,7 @@ func Term(value string) int32 {
 
 // InsertSQL returns the statement that takes Args.
 func InsertSQL(schema string) string {
-	return `insert into ` + pgx.Identifier{schema, "timeline"}.Sanitize() + ` (kind, name, terms, entries)
+	return `insert into ` + pgtext.Table(schema, "timeline") + ` (kind, name, terms, entries)
 values ($1::text, $2::text, $3::text::int4[], $4::text::json)`
 }
 

@@ -8,13 +8,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/link/heartbeat"
+	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
 // IgnoresMarks names a running worker of subscriber whose report lacks heartbeat.Sample.ReadsMarks, or returns "".
 func IgnoresMarks(ctx context.Context, db pgtx.Querier, schema, subscriber string) (process string, err error) {
 	rows, _ := db.Query(ctx, `select host, pid, report::text, date_part('epoch', now() - seen_at)
-from `+pgx.Identifier{schema, "workers"}.Sanitize()+`
+from `+pgtext.Table(schema, "workers")+`
 where subscriber_id = $1::text and kind = $2::text and state <> $3::text and report->'reads_marks' is null order by seen_at desc limit 1`,
 		pgx.QueryExecModeExec, subscriber, string(heartbeat.Runner), heartbeat.Stopped)
 	var host, encoded string

@@ -1,0 +1,57 @@
+package architecture
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// testKits create their own schemas and transactions, to observe the library from outside.
+const testKits = " internal/sandbox/... consumer/consumertest/... idempotency/idempotencytest"
+
+// ownedJobs lists the jobs that have one implementation. Outside its owners, no line may match the
+// pattern of a job. Each example is a line that does.
+var ownedJobs = []struct {
+	owners, pattern, remedy string
+	examples                []string
+}{
+	{
+		owners:  "internal/postgres/pgtext" + testKits,
+		pattern: `pgx\.Identifier\{[^{}]*,|"\{schema\}",|(from|into|update|join) %(\[\d\])?s\.\w|[sS]chema ?\+ ?["\x60]\.\w`,
+		remedy:  "name a table with pgtext.InSchema or pgtext.Table",
+		examples: []string{
+			`pgx.Identifier{schema, "steps"}.Sanitize()`,
+			`strings.ReplaceAll(sql, "{schema}", quoted)`,
+			`select from %[1]s.steps`,
+			`"select from " + p.schema + ".steps"`,
+		},
+	},
+}
+
+func TestEachJobHasOneImplementation(t *testing.T) {
+	t.Parallel()
+	files := productFiles(t)
+	for _, job := range ownedJobs {
+		pattern := regexp.MustCompile(job.pattern)
+		for _, example := range job.examples {
+			require.Regexp(t, pattern, example)
+		}
+		for _, file := range files {
+			if matches(job.owners, path.Dir(file)) || matches(job.owners, file) {
+				continue
+			}
+			code, err := os.ReadFile(filepath.Join(root, file))
+			require.NoError(t, err)
+			for i, line := range strings.Split(string(code), "\n") {
+				if found := pattern.FindString(line); found != "" && !strings.HasPrefix(strings.TrimSpace(line), "//") {
+					t.Errorf("%s:%d has %q: %s", file, i+1, found, job.remedy)
+				}
+			}
+		}
+	}
+}
