@@ -1,6 +1,8 @@
 package migrations_test
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -58,4 +60,23 @@ func TestEveryChangeOfAnEventForcesTwoPhaseCommitUnderAPublication(t *testing.T)
 			}
 		})
 	}
+}
+
+func TestOnlyAStrictCallInsistsOnTheSetupOfCitus(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), emptyDatabase(t)
+	var log strings.Builder
+	cfg := migrations.Config{Schema: db.Schema, LockTimeout: 300 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	require.NoError(t, migrations.Apply(ctx, db.Pool, migrations.Config{Schema: db.Schema}))
+	db.MustExec(t, pgtest.CitusCatalog)
+	writer, err := db.Begin(ctx)
+	require.NoError(t, err)
+	defer func() { _ = writer.Rollback(ctx) }()
+	_, err = writer.Exec(ctx, db.SQL("delete from %s.processed_messages"))
+	require.NoError(t, err)
+
+	require.NoError(t, migrations.Apply(ctx, db.Pool, cfg))
+	require.Regexp(t, "WARN.*without the setup of Citus", log.String())
+	cfg.Strict = true
+	require.ErrorContains(t, migrations.Apply(ctx, db.Pool, cfg), "enable_citus")
 }

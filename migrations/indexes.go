@@ -19,7 +19,7 @@ func buildIndexes(ctx context.Context, pool *pgxpool.Pool, cfg Config, all []mig
 	}
 	err = indexes.Build(ctx, pool, cfg.Schema, wanted)
 	if pgerr.Code(err) == pgerr.InsufficientPrivilege {
-		return nil // as for a feature: the role owns the table, but lacks CREATE on the schema
+		return nil // the role owns the table, but lacks CREATE on the schema
 	}
 	return err
 }
