@@ -42,13 +42,13 @@ func TestFormEndsOnlyThePauseThatItHasShown(t *testing.T) {
 	s.fail("m1", "{}")
 	resume := func(status int, form string) {
 		body := strings.NewReader("revision=" + find(form, `name="revision" value="(\w+)"`))
-		s.do(status, httptest.NewRequest(http.MethodPost, "/end-pause?subscriber=billing", body))
+		s.do(status, httptest.NewRequest(http.MethodPost, "/resume?subscriber=billing", body))
 	}
-	s.post(303, "add-pause?subscriber=billing", "", "reason=first")
-	s.post(409, "add-pause?subscriber=billing", "", "reason=second")
+	s.post(303, "pause?subscriber=billing", "", "reason=first")
+	s.post(409, "pause?subscriber=billing", "", "reason=second")
 	earlier := s.get(200, "resume?subscriber=billing")
 	resume(303, earlier)
-	s.post(303, "add-pause?subscriber=billing", "", "reason=first")
+	s.post(303, "pause?subscriber=billing", "", "reason=first")
 	resume(409, earlier)
 	require.Equal(t, 1, s.Int(t, "select count(*) from %s.pauses where reason = 'first'"))
 }

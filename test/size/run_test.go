@@ -67,7 +67,7 @@ func endPause(t *testing.T, db *database) string {
 	form := get("/resume?subscriber=billing", "").run(t, db)
 	revision := regexp.MustCompile(`name="revision" value="(\w+)"`).FindStringSubmatch(form)
 	require.NotNil(t, revision)
-	return post("/end-pause?subscriber=billing", "revision="+revision[1], "").run(t, db)
+	return post("/resume?subscriber=billing", "revision="+revision[1], "").run(t, db)
 }
 
 func gauge(name, sql string) task {
