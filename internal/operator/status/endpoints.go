@@ -91,7 +91,6 @@ func (s *Status) refusedWebhooks(e Endpoint) {
 
 // readsWebhooks reports whether a worker of s, running or not, has had a webhook source.
 func (s *Subscriber) readsWebhooks() bool {
-	isWebhook := func(subscription string) bool { return webhookSourceOf(subscription) != "" }
 	return slices.ContainsFunc(s.Workers, func(w Worker) bool { return slices.ContainsFunc(w.Subscriptions, isWebhook) })
 }
 

@@ -52,7 +52,15 @@ func (r *reader) partitions(ctx context.Context) {
 	}
 }
 
-func (w Worker) readsKafka() bool { return sourcelink.KafkaGroup(w.Subscriptions) != "" }
+func (w Worker) readsKafka() bool { return w.kafkaGroup() != "" }
+
+// kafkaGroup returns "" unless w reads Kafka.
+func (w Worker) kafkaGroup() string {
+	if len(w.Subscriptions) == 0 {
+		return ""
+	}
+	return sourcelink.ParseSubscription(w.Subscriptions[0]).KafkaGroup
+}
 
 // omitsPartitions reports whether w has a partition whose lag it does not know.
 func (w Worker) omitsPartitions() bool {
@@ -68,7 +76,7 @@ func (s *Subscriber) unreadAmong(partitions []checkpoint.Partition) (unread unre
 	assigned := map[string]bool{}
 	unlisted := 0
 	for _, w := range s.alive() {
-		groups[sourcelink.KafkaGroup(w.Subscriptions)] = true
+		groups[w.kafkaGroup()] = true
 		unlisted += w.StreamCount - len(w.Streams)
 		for _, stream := range w.Streams {
 			name, _, _ := strings.Cut(stream, " ") // the rest names a shard

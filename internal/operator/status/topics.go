@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/ackafter/ackafter/internal/link/sourcelink"
 )
 
 // partitionName matches the name of a Kafka source's stream, such as "payments/3".
@@ -43,7 +45,7 @@ func (s *Subscriber) Topics() []string {
 	topics := append(s.KafkaTopics(), s.jobs...)
 	for _, w := range s.alive() {
 		for _, subscription := range w.Subscriptions {
-			if topic := topicOf(subscription); topic != "" {
+			if topic := topicOf(sourcelink.ParseSubscription(subscription)); topic != "" {
 				topics = append(topics, topic)
 			}
 		}
@@ -53,23 +55,15 @@ func (s *Subscriber) Topics() []string {
 }
 
 // topicOf returns the topic of the messages of a subscription, or "" if that does not reveal it.
-func topicOf(subscription string) string {
-	if source := webhookSourceOf(subscription); source != "" {
-		return source
+func topicOf(s sourcelink.Subscription) string {
+	if partitionName.MatchString(s.KafkaTopic + "/0") { // not a pattern
+		return s.KafkaTopic
 	}
-	var topic string
-	_, _ = fmt.Sscanf(subscription, "topic %q with the group", &topic) // see sourcelink.KafkaSubscriptions
-	if !partitionName.MatchString(topic + "/0") {                      // a pattern
-		return ""
-	}
-	return topic
+	return s.Webhook
 }
 
-// webhookSourceOf returns the name of the webhook source in a subscription, or "".
-func webhookSourceOf(subscription string) string {
-	var source string
-	_, _ = fmt.Sscanf(subscription, "webhook %q", &source) // see sourcelink.WebhookSubscriptionPrefix
-	return source
+func isWebhook(subscription string) bool {
+	return sourcelink.ParseSubscription(subscription).Webhook != ""
 }
 
 // readsOnlyWebhooks reports whether s has running workers, all of which read nothing but webhook sources.
@@ -77,7 +71,7 @@ func (s *Subscriber) readsOnlyWebhooks() bool {
 	if s == nil {
 		return false
 	}
-	isOther := func(subscription string) bool { return webhookSourceOf(subscription) == "" }
+	isOther := func(subscription string) bool { return !isWebhook(subscription) }
 	readsOthers := func(w Worker) bool { return len(w.Subscriptions) == 0 || slices.ContainsFunc(w.Subscriptions, isOther) }
 	workers := s.alive()
 	return len(workers) > 0 && !slices.ContainsFunc(workers, readsOthers)
