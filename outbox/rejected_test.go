@@ -101,10 +101,10 @@ func TestRejectedEventIsListedAndRetriedAsRequiringAction(t *testing.T) {
 	require.Equal(t, []string{"large", "next"}, ids(s.published()))
 }
 
-// webhookPublisher is a fixture that reports the system of package webhook.
+// webhookPublisher is a fixture whose receivers belong to others, like those of package webhook.
 type webhookPublisher struct{ *fixture }
 
-func (webhookPublisher) System() string { return "webhook" }
+func (webhookPublisher) HasForeignReceivers() bool { return true }
 
 // Guarantee: E3.
 func TestWebhookIsGivenUpAfterThreeDays(t *testing.T) {

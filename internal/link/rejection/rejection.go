@@ -1,7 +1,12 @@
-// Package rejection marks the errors of brokers.Rejected, so that a dispatcher can recognize them.
+// Package rejection tells a dispatcher which failed events an operator can repair. It marks the errors of brokers.Rejected,
+// and the publishers whose receivers belong to others.
 package rejection
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/ackafter/ackafter/internal/util/unwrap"
+)
 
 type rejectedError struct{ error }
 
@@ -14,4 +19,11 @@ func Mark(err error) error { return &rejectedError{err} }
 func Is(err error) bool {
 	var rejected *rejectedError
 	return errors.As(err, &rejected)
+}
+
+// HasForeignReceivers reports whether publisher, or one that it wraps, sends to receivers that no operator of this service can
+// repair, such as the endpoints of customers. An event for them is finally given up, even if later ones have its key.
+func HasForeignReceivers[Publisher any](publisher Publisher) bool {
+	p, ok := unwrap.Find[interface{ HasForeignReceivers() bool }](publisher)
+	return ok && p.HasForeignReceivers()
 }
