@@ -12,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/util/validate"
 )
 
 // dialer selects the node and the credentials for each connection of a Source, Publisher or
@@ -22,12 +23,17 @@ type dialer struct {
 	first  atomic.Int64 // index of the node to try first
 }
 
-// newDialer returns a dialer and the errors in c. With an error, the dialer must not connect.
-func newDialer(c Config) (*dialer, error) {
+// newDialer returns a dialer and the errors in c. With an error, the dialer must not connect. The errors name the
+// fields of typeName, which is the struct that the user has written.
+func newDialer(c Config, typeName string) (*dialer, error) {
+	v := &validate.Errors{Prefix: "rabbitmq: " + typeName + "."}
 	d := &dialer{config: c.withDefaults()}
 	var err error
 	d.nodes, err = parseNodes(d.config)
-	return d, errors.Join(err, c.validate())
+	if err != nil {
+		v.Addf("%w", err)
+	}
+	return d, c.validate(v)
 }
 
 // connect tries each node once, and returns the first connection on which setup succeeds. If all

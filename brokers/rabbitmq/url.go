@@ -13,7 +13,7 @@ import (
 	"github.com/ackafter/ackafter/internal/util/validate"
 )
 
-var errURLEncoding = errors.New("rabbitmq: Config.URL cannot be parsed: the format is amqp://user:password@host:port/vhost, and every reserved character (such as @ : / ? # %) in user, password or vhost must be percent-encoded; net/url.UserPassword does that")
+var errURLEncoding = errors.New("URL cannot be parsed: the format is amqp://user:password@host:port/vhost, and every reserved character (such as @ : / ? # %) in user, password or vhost must be percent-encoded; net/url.UserPassword does that")
 
 // urlSeparator requires a scheme to follow, because a password or a vhost may contain a comma.
 var urlSeparator = regexp.MustCompile(`(?i)[,;\s]+([a-z]+://)`)
@@ -35,10 +35,10 @@ func splitURLs(list string) (urls []string) {
 	return append(urls, list)
 }
 
-// parseNodes returns the nodes in c.URL.
+// parseNodes returns the nodes in c.URL. Its errors begin with the name of that field.
 func parseNodes(c Config) ([]node, error) {
 	if err := validate.Address(c.URL); err != nil {
-		return nil, fmt.Errorf("rabbitmq: Config.URL: %w", err)
+		return nil, fmt.Errorf("URL: %w", err)
 	}
 	urls := splitURLs(c.URL)
 	nodes := make([]node, len(urls))
@@ -46,7 +46,7 @@ func parseNodes(c Config) ([]node, error) {
 		uri, err := parseURL(raw)
 		nodes[i] = node{index: i, url: raw, uri: uri, config: c}
 		if err == nil && nodes[i].vhost() != nodes[0].vhost() {
-			err = fmt.Errorf("rabbitmq: Config.URL has the vhosts %q and %q: all URLs must have the same one", nodes[0].vhost(), nodes[i].vhost())
+			err = fmt.Errorf("URL has the vhosts %q and %q: all URLs must have the same one", nodes[0].vhost(), nodes[i].vhost())
 		}
 		if err != nil {
 			if len(urls) > 1 {
@@ -71,14 +71,14 @@ func hasHostList(rest string) bool {
 // part of the password.
 func parseURL(raw string) (amqp.URI, error) {
 	if raw == "" {
-		return amqp.URI{}, errors.New("rabbitmq: Config.URL is empty: the format is amqp://user:password@host:port/vhost")
+		return amqp.URI{}, errors.New("URL is empty: the format is amqp://user:password@host:port/vhost")
 	}
 	rest, err := cutScheme(raw)
 	if err != nil {
 		return amqp.URI{}, err
 	}
 	if hasHostList(rest) {
-		return amqp.URI{}, errors.New("rabbitmq: Config.URL has a list of hosts: give each node a complete URL, as in amqp://user:password@host1,amqp://user:password@host2")
+		return amqp.URI{}, errors.New("URL has a list of hosts: give each node a complete URL, as in amqp://user:password@host1,amqp://user:password@host2")
 	}
 	u, err := url.Parse(raw)
 	// An unescaped reserved character ends the host early, and the rest of the password would
@@ -88,11 +88,11 @@ func parseURL(raw string) (amqp.URI, error) {
 		return amqp.URI{}, errURLEncoding
 	}
 	if u.Hostname() == "" {
-		return amqp.URI{}, errors.New("rabbitmq: Config.URL has no host")
+		return amqp.URI{}, errors.New("URL has no host")
 	}
 	if port := u.Port(); port != "" {
 		if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
-			return amqp.URI{}, fmt.Errorf("rabbitmq: Config.URL has the port %s: it must be between 1 and 65535", port)
+			return amqp.URI{}, fmt.Errorf("URL has the port %s: it must be between 1 and 65535", port)
 		}
 	}
 	return parseParameters(raw, u.Query())
@@ -102,10 +102,10 @@ func parseURL(raw string) (amqp.URI, error) {
 func cutScheme(raw string) (string, error) {
 	scheme, rest, found := strings.Cut(raw, "://")
 	if !found || strings.ContainsAny(scheme, ":@") { // the :// may be part of a password
-		return "", errors.New("rabbitmq: Config.URL has no scheme: it must begin with amqp:// or amqps://")
+		return "", errors.New("URL has no scheme: it must begin with amqp:// or amqps://")
 	}
 	if s := strings.ToLower(scheme); s != "amqp" && s != "amqps" {
-		return "", fmt.Errorf("rabbitmq: Config.URL has the scheme %q: it must be amqp or amqps", scheme)
+		return "", fmt.Errorf("URL has the scheme %q: it must be amqp or amqps", scheme)
 	}
 	return rest, nil
 }
@@ -116,12 +116,12 @@ func parseParameters(raw string, parameters url.Values) (amqp.URI, error) {
 		switch strings.ToUpper(mechanism) {
 		case "PLAIN", "AMQPLAIN", "EXTERNAL":
 		default:
-			return amqp.URI{}, fmt.Errorf("rabbitmq: Config.URL has the auth_mechanism %q: it must be plain, amqplain or external", mechanism)
+			return amqp.URI{}, fmt.Errorf("URL has the auth_mechanism %q: it must be plain, amqplain or external", mechanism)
 		}
 	}
 	uri, err := amqp.ParseURI(raw)
 	if err != nil {
-		return amqp.URI{}, fmt.Errorf("rabbitmq: Config.URL: %w", err)
+		return amqp.URI{}, fmt.Errorf("URL: %w", err)
 	}
 	return uri, nil
 }
