@@ -2,7 +2,6 @@ package steps
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/ackafter/ackafter/internal/link/origin"
 )
@@ -39,12 +38,8 @@ func (r *row) rotateKey() { r.key = derivedKey(r.key, strconv.FormatInt(r.revisi
 
 // undoKey returns the key of the compensation: the one that the row names, or else the first.
 func (r *row) undoKey() string {
-	for _, prefix := range []string{compensationSent, compensationDueWithKey} {
-		rest, found := strings.CutPrefix(r.lastError, prefix)
-		key, valid := origin.Parse(rest[:min(len(rest), keyLength)])
-		if found && valid {
-			return key
-		}
+	if r.lastError.undoKey != "" {
+		return r.lastError.undoKey
 	}
 	return derivedKey(r.key, "undo")
 }
