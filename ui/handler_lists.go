@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/link/recovery"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/operator/status"
 )
@@ -103,7 +104,7 @@ func (h *Handler) causes(ctx context.Context, f failures.Filter, groups []failur
 	causes := make([]cause, len(found))
 	for i, c := range found {
 		causes[i] = cause{Cause: c, Error: operator.Pattern(c.Signature)}
-		if !operator.IsMissingID(c.Signature) {
+		if !recovery.MentionsNoID(c.Signature) {
 			continue
 		}
 		example, err := h.store.List(ctx, failures.Filter{Subscriber: c.Subscriber, IDs: []string{c.Example}}, failures.ListOptions{Limit: 1})

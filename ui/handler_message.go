@@ -13,8 +13,8 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/shared/steprow"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
-	"github.com/ackafter/ackafter/steps"
 )
 
 func (h *Handler) messageNotFound(ctx context.Context, subscriber, id string, hints ...string) error {
@@ -79,7 +79,7 @@ type messageView struct {
 // stepWasResolved reports whether a message that is set aside has stopped at an uncertain step that is no longer
 // open. Its stored error is then out of date, and the usual advice to edit the body could book a wrong amount.
 func stepWasResolved(r failures.Record) bool {
-	stoppedAtStep := r.Message.Reason == consumer.ReasonPermanent && strings.Contains(r.Message.Error, steps.ErrUncertain.Error())
+	stoppedAtStep := r.Message.Reason == consumer.ReasonPermanent && steprow.ParseStop(r.Message.Error).Uncertain
 	return stoppedAtStep && len(r.Steps) > 0 && len(operator.OpenStepsOf(r)) == 0
 }
 

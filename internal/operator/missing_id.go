@@ -1,22 +1,17 @@
 package operator
 
 import (
-	"strings"
-
-	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/link/recovery"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
 // maxMissingIDError is longer than the error for a missing ID with the most headers that it lists.
 const maxMissingIDError = 2000
 
-// IsMissingID reports whether an error, or its signature, says that a message has no usable ID.
-func IsMissingID(text string) bool { return strings.Contains(text, consumer.ErrNoID.Error()) }
-
 // ShortError cuts an error for a table cell to n characters. The error for a missing ID stays whole,
 // because it ends with the headers among which the operator will find the ID.
 func ShortError(text string, n int) string {
-	if IsMissingID(text) {
+	if recovery.MentionsNoID(text) {
 		n = maxMissingIDError
 	}
 	return plaintext.Short(text, n)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/link/replay"
@@ -21,6 +22,9 @@ const DecisionGuide = "docs/restores.md#deciding-about-a-rewind"
 
 var errUnconfirmed = errors.New("`" + ConfirmCommand + " --subscriber NAME` reads them again, " +
 	"and `ackafter rewinds skip --subscriber NAME` continues after them; to decide, see " + DecisionGuide)
+
+// AwaitsDecision reports whether the reason in a worker's heartbeat includes errUnconfirmed.
+func AwaitsDecision(reason string) bool { return strings.Contains(reason, ConfirmCommand) }
 
 // rewind returns the record with which a database that is behind the committed offset of the series s
 // reads again. It returns errUnconfirmed until an operator has decided about a rewind that needs it.

@@ -2,8 +2,8 @@ package recovery
 
 import "strings"
 
-// This file is the only code that interprets the text in failed_messages.error. Some states are
-// marked in that text:
+// This file is the only code that interprets the runner's markers in failed_messages.error; steprow.ParseStop
+// decodes those of steps. The text has the form:
 //
 //	[DependencyPrefix | PostponedDependencyPrefix | EarlyPrefix] cause ["; " Identified]
 //	Identified
@@ -108,11 +108,17 @@ func (s Stored) Identity() Identity {
 		return IDFound
 	case strings.HasPrefix(s.Error, InKey): // it has an ID, but no usable key
 		return NothingMissing
-	case strings.Contains(s.Error, NoID), strings.HasPrefix(s.Error, InMessageID):
+	case MentionsNoID(s.Error), strings.HasPrefix(s.Error, InMessageID):
 		return IDMissing
 	}
 	return NothingMissing
 }
+
+// MentionsNoID reports whether an error, or its signature, includes the text of consumer.ErrNoID.
+func MentionsNoID(text string) bool { return strings.Contains(text, NoID) }
+
+// IsNoID reports whether an error is the runner's own for a message without an ID, and not one of a handler that mentions it.
+func IsNoID(text string) bool { return strings.HasPrefix(text, NoID) }
 
 // Cause returns the error without its markers.
 func (s Stored) Cause() string {

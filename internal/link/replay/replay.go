@@ -5,6 +5,7 @@ package replay
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,14 @@ import (
 // StepError is the error column of a step whose outcome is unknown only because its message may have run
 // before a restore. It is stored data, which a trigger also recognizes in the error of a message; see failedrow.LostCall.
 const StepError = "the message may have run before the database was restored"
+
+// Blame adds StepError to the text of err, unless that already has it.
+func Blame(err error) error {
+	if strings.Contains(err.Error(), StepError) {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, StepError)
+}
 
 // Key is the context key of a Message.
 type Key struct{}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/link/recovery"
@@ -25,7 +24,7 @@ func latestError(workers ...Worker) string {
 }
 
 // missedID reports whether the latest failure of w was a message without an ID.
-func (w Worker) missedID() bool { return strings.HasPrefix(w.LastError, recovery.NoID) }
+func (w Worker) missedID() bool { return recovery.IsNoID(w.LastError) }
 
 // Failing reports whether the failure ratio of s is critical.
 func (s *Subscriber) Failing() bool {

@@ -35,7 +35,7 @@ const dependencySQL = `select name, found.* from unnest($1::text[]) given (name)
 const unsettledSQL = `select name from unnest($1::text[]) given (name)
 where exists (select from (select error from {schema}.failed_messages
 		where subscriber_id = name and reason between 'permanent' and 'permanent' order by reason, failed_at limit $2::int8) oldest
-	where strpos(error, '` + steprow.UncertainText + `') > 0 or strpos(error, '` + steprow.MisfitText + `') > 0)`
+	where ` + steprow.StoppedSQL + `)`
 
 func (r *reader) unsettled(ctx context.Context) {
 	names := r.namesOf(func(sub *Subscriber) bool { return slices.Contains(sub.SetAside.reasons, consumer.ReasonPermanent) })

@@ -1,7 +1,13 @@
 package steprow
 
+import (
+	"strconv"
+	"strings"
+)
+
 // A message that a step has stopped needs an operator to settle that step, and not a new body. The row of the message
-// shows that only in its error, which then contains one of these texts. Workers of every release write them.
+// shows that only in its error, which then contains one of these texts. Workers of every release write them,
+// and only this file interprets them.
 const (
 	// UncertainText is the text of steps.ErrUncertain.
 	UncertainText = "the outcome of the call is unknown"
@@ -10,3 +16,38 @@ const (
 	// ShapeText precedes the end of that error, which is an example of the type's JSON.
 	ShapeText = "; resolve the step with a result of the form "
 )
+
+// StoppedSQL is the condition that the column error of a message has a [Stop] that is not zero.
+const StoppedSQL = `strpos(error, '` + UncertainText + `') > 0 or strpos(error, '` + MisfitText + `') > 0`
+
+// Stop is what the error of a message says about its steps. It is zero if no step has stopped the message.
+type Stop struct {
+	// Uncertain means that the outcome of a call is unknown.
+	Uncertain bool
+	// Misfit means that a result does not fit its step's type, which Expected then describes.
+	Misfit   bool
+	Expected string
+
+	beforeMisfit string
+}
+
+// ParseStop decodes the error of a message.
+func ParseStop(text string) Stop {
+	s := Stop{Uncertain: strings.Contains(text, UncertainText)}
+	before, described, misfit := strings.Cut(text, MisfitText)
+	if !misfit {
+		return s
+	}
+	s.Misfit = true
+	s.beforeMisfit = before
+	s.Expected, _, _ = strings.Cut(described, ": ")
+	if _, shape, hasShape := strings.Cut(described, ShapeText); hasShape {
+		s.Expected += ", of the form " + shape
+	}
+	return s
+}
+
+// NamesMisfit reports whether the result of the step with that name is the one that does not fit.
+func (s Stop) NamesMisfit(step string) bool {
+	return strings.Contains(s.beforeMisfit, strconv.Quote(step))
+}
