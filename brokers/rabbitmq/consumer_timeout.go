@@ -10,11 +10,8 @@ import (
 // is meant to outlast any pause or outage.
 const orderedConsumerTimeout = 30 * 24 * time.Hour
 
-// keepsOrder reports whether the consumer relies on the order of its keys. The runner's keys alone
-// do not show that, because an app sets them for every consumer.
-func (s *Source) keepsOrder(runnerSetsKeys bool) bool {
-	return s.config.Key != nil || (runnerSetsKeys && !s.unordered.Load())
-}
+// keepsOrder reports whether the consumer relies on the order of its keys.
+func (s *Source) keepsOrder() bool { return s.config.Key != nil || !s.unordered.Load() }
 
 // needsLongTimeout reports whether a consumer that keeps order must ask for orderedConsumerTimeout.
 // It does not if the user has chosen a timeout, or if the queue is known to have none.

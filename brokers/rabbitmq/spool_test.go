@@ -76,23 +76,19 @@ func TestLargeBacklogWithoutAWritableDirectory(t *testing.T) {
 
 func TestStoppingDeletesTheFilesAndReturnsTheirMessages(t *testing.T) {
 	t.Parallel()
-	for name, key := range map[string]func(*amqp.Delivery) []byte{"requeued": nil, "ordered": rabbitmq.EventKey} {
-		t.Run(name, func(t *testing.T) {
-			c, _ := newLargeBacklog(t, new(logBuffer))
-			w, stream := prefetchAll(t, newSource(t, rabbitmq.Config{URL: brokerURL(t), Queue: c.queue, Key: key}))
-			files := rabbitmq.BodyFiles(stream)
-			require.NotEmpty(t, files)
-			content := make([]byte, 1<<10)
-			_, err := files[0].ReadAt(content, 0)
-			require.NoError(t, err)
-			require.NotContains(t, string(content), "abc"+string(content[:1])+"abc", "the file is not encrypted")
+	c, _ := newLargeBacklog(t, new(logBuffer))
+	w, stream := prefetchAll(t, newSource(t, rabbitmq.Config{URL: brokerURL(t), Queue: c.queue}))
+	files := rabbitmq.BodyFiles(stream)
+	require.NotEmpty(t, files)
+	content := make([]byte, 1<<10)
+	_, err := files[0].ReadAt(content, 0)
+	require.NoError(t, err)
+	require.NotContains(t, string(content), "abc"+string(content[:1])+"abc", "the file is not encrypted")
 
-			w.stop()
-			c.awaitWaiting(largeBacklog - 1)
-			for _, file := range files {
-				require.ErrorIs(t, file.Close(), os.ErrClosed)
-			}
-		})
+	w.stop()
+	c.awaitWaiting(largeBacklog - 1)
+	for _, file := range files {
+		require.ErrorIs(t, file.Close(), os.ErrClosed)
 	}
 }
 

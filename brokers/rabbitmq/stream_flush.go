@@ -11,9 +11,7 @@ import (
 const (
 	burstCommands = 16
 	burstWindow   = 2 * time.Second
-	minLinger     = 300 * time.Millisecond
-	// lingerFactor scales the delay with the duration of basic.cancel, which is replicated too.
-	lingerFactor = 10
+	lingerTime    = 300 * time.Millisecond
 )
 
 // commandLog records when the latest commands were written. It is safe for concurrent use.
@@ -41,12 +39,12 @@ func (c *commandLog) burst() bool {
 }
 
 // linger gives the broker time to apply the commands that were written.
-func (l *connection) linger(c Config, cancelTook time.Duration) {
+func (l *connection) linger(c Config) {
 	var err error
 	l.withTimeout(c.CloseTimeout, func() {
 		err = l.ch.Qos(c.Prefetch, 0, false) // the response shows that the channel has read all earlier commands
 	})
 	if err == nil {
-		time.Sleep(min(max(minLinger, lingerFactor*cancelTook), c.CloseTimeout))
+		time.Sleep(min(lingerTime, c.CloseTimeout))
 	}
 }
