@@ -39,6 +39,7 @@ func (r endpointReporter) Run(ctx context.Context) error {
 	h := heartbeat.Start(ctx, heartbeat.Config{
 		Kind:       heartbeat.Endpoint,
 		Subscriber: "webhooks/" + r.endpoint.Requests().Endpoint,
+		Store:      r.store,
 		Sample: func() heartbeat.Sample {
 			return heartbeat.Sample{State: string(consumer.Running), Requests: new(r.endpoint.Requests())}
 		},
@@ -48,7 +49,6 @@ func (r endpointReporter) Run(ctx context.Context) error {
 		StopTimeout: time.Second,
 		Logger:      r.log,
 	})
-	h.Use(r.store)
 	<-ctx.Done()
 	h.Stop(nil)
 	return nil

@@ -54,7 +54,7 @@ func (c *messageContext) anyMessage() *Message {
 	if c.m != nil {
 		return c.m
 	}
-	for _, m := range c.Value(batchKey{}).(batchIndex)() {
+	for _, m := range c.batch() {
 		return m
 	}
 	return new(Message)

@@ -30,6 +30,6 @@ func TestFlushThatPanicsIsAFailedAttempt(t *testing.T) {
 	}
 	inv := &invocation{fresh: []*Message{{ID: "m1"}}}
 	var err *PanicError
-	require.ErrorAs(t, e.handleAndFlush(t.Context(), panicking{}, inv), &err)
+	require.ErrorAs(t, e.handleAndFlush(t.Context(), nil, panicking{}, inv), &err)
 	require.Equal(t, "wrong", err.Value)
 }

@@ -40,9 +40,9 @@ func (s *Splitter) wait() *sourcelink.Wait {
 }
 
 func (s *Splitter) shardWait(shard string) *sourcelink.Wait {
-	report := s.link(shard).wait
+	report := s.link(shard).Wait
 	if report == nil {
-		over := func() bool { return s.link(shard).wait != nil }
+		over := func() bool { return s.link(shard).Wait != nil }
 		return &sourcelink.Wait{Reason: fmt.Sprintf("shard %q has no running runner", shard), Partial: true, Over: over}
 	}
 	w := report()

@@ -25,20 +25,3 @@ func Attach(ctx context.Context) *Keeper {
 	}
 	return k
 }
-
-type guardKey struct{}
-
-// ForCheck returns the context for a source's startup check; see [HasRead]. g may be nil.
-func (g *Guard) ForCheck(ctx context.Context) context.Context {
-	return context.WithValue(ctx, guardKey{}, g)
-}
-
-// HasRead reports whether the subscriber of ctx has a checkpoint of topic in group, under any topic ID. It reports
-// false without a Guard.
-func HasRead(ctx context.Context, group, topic string) (bool, error) {
-	g, _ := ctx.Value(guardKey{}).(*Guard)
-	if g == nil {
-		return false, nil
-	}
-	return g.Store.HasRead(ctx, group, topic)
-}

@@ -26,16 +26,9 @@ func (w *Wait) IsTotalOutage() bool { return w.Probes() && !w.Partial }
 // WaitReporter returns the current wait, or nil. It is safe for concurrent use and does not block.
 type WaitReporter func() *Wait
 
-type waitKey struct{}
-
-// WithWaitReporter returns the context for Source.Run. It replaces the reporter of an outer runner.
-func WithWaitReporter(ctx context.Context, r WaitReporter) context.Context {
-	return context.WithValue(ctx, waitKey{}, r)
-}
-
 // WaitReporterOf returns the reporter of ctx, or one that never reports a wait.
 func WaitReporterOf(ctx context.Context) WaitReporter {
-	if r, ok := ctx.Value(waitKey{}).(WaitReporter); ok {
+	if r := RunnerOf(ctx).Wait; r != nil {
 		return r
 	}
 	return func() *Wait { return nil }
