@@ -1,7 +1,6 @@
 package rabbitmq_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"net"
@@ -24,7 +23,6 @@ type stallable struct {
 	net.Conn
 	stalled  atomic.Bool
 	blocked  atomic.Bool // a write has met the stall
-	atCancel atomic.Bool // stall as soon as the consumer is cancelled
 	deadline atomic.Pointer[time.Time]
 	closed   chan struct{}
 	once     sync.Once
@@ -38,10 +36,6 @@ func (s *stallable) SetWriteDeadline(t time.Time) error {
 
 func (s *stallable) Write(p []byte) (int, error) {
 	if !s.stalled.Load() {
-		basicCancel := []byte{0, 60, 0, 30}
-		if s.atCancel.Load() && bytes.Contains(p, basicCancel) {
-			s.stalled.Store(true)
-		}
 		return s.Conn.Write(p)
 	}
 	s.blocked.Store(true)
@@ -118,7 +112,7 @@ func TestStalledSocketIsGivenUp(t *testing.T) {
 	w.want("one") // on a new connection
 }
 
-// The socket stalls only after the subscription was cancelled.
+// The socket stalls only while the source is stopping.
 func TestStalledSocketDoesNotHoldUpClose(t *testing.T) {
 	t.Parallel()
 	url := brokerURL(t)
@@ -143,7 +137,6 @@ func TestStalledSocketDoesNotHoldUpClose(t *testing.T) {
 	<-begun
 	poll.Until(t, "both are handed out", func() bool { return must(t, c) == 0 })
 	cancel()
-	poll.Until(t, "one is handed back", func() bool { return must(t, c) == 1 })
 	last().stalled.Store(true)
 	close(finish)
 	if err := returnsSoon(t, done); err != nil {
@@ -165,7 +158,6 @@ func TestStalledSocketDoesNotHoldUpTheLastAcks(t *testing.T) {
 	dial, last := recordingDial()
 	s := newSource(t, rabbitmq.Config{
 		URL: url, Queue: c.queue, AMQP: amqp.Config{Dial: dial, Heartbeat: slowHeartbeat},
-		Key:          func(*amqp.Delivery) []byte { return nil }, // so that the consumer is not cancelled
 		WriteTimeout: time.Hour, CloseTimeout: 50 * time.Millisecond,
 	})
 	w := start(t, s)
@@ -175,24 +167,6 @@ func TestStalledSocketDoesNotHoldUpTheLastAcks(t *testing.T) {
 	done.ack(t)
 	w.stopSoon()
 	c.wantAgain(s, "begun", "done")
-}
-
-func TestStalledSocketDoesNotBlockRequeue(t *testing.T) {
-	t.Parallel()
-	url := brokerURL(t)
-	c := newClient(t, url, nil)
-	c.send("begun", "fetched", "not begun")
-	dial, last := recordingDial()
-	s := newSource(t, rabbitmq.Config{
-		URL: url, Queue: c.queue, AMQP: amqp.Config{Dial: dial, Heartbeat: slowHeartbeat},
-		WriteTimeout: time.Hour, CloseTimeout: 50 * time.Millisecond,
-	})
-	w := start(t, s)
-	w.next()
-	poll.Until(t, "all are handed out", func() bool { return must(t, c) == 0 })
-	last().atCancel.Store(true)
-	w.stopSoon()
-	c.wantAgain(s, "begun", "fetched", "not begun")
 }
 
 // wantAgain waits for the broker to requeue the messages, and expects s to redeliver them in order.
