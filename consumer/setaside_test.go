@@ -465,15 +465,17 @@ type lockedNext struct {
 	locked bool
 }
 
-func (in *lockedNext) RetryDue(ctx context.Context, subscriber string, drain *stubinbox.Drain, apply func(context.Context, *Tx, consumer.Failure) error,
-	failed func(*consumer.Failure, error, func() error) recovery.Disposition) (*consumer.Failure, error) {
-	if in.locked {
-		in.locked = false
-		return nil, nil
-	}
-	f, err := in.asideInbox.RetryDue(ctx, subscriber, drain, apply, failed)
-	in.locked = f != nil
-	return f, err
+func (in *lockedNext) RetrySession(subscriber string, poller stubinbox.Poller) stubinbox.RetrySession[*Tx] {
+	s := in.asideInbox.RetrySession(subscriber, poller)
+	return stubinbox.RetryFunc[*Tx](func(ctx context.Context, limits recovery.Limits, apply stubinbox.Apply[*Tx], dispose stubinbox.Dispose) stubinbox.Result {
+		if in.locked {
+			in.locked = false
+			return stubinbox.Result{Outcome: recovery.NothingDue}
+		}
+		res := s.Retry(ctx, limits, apply, dispose)
+		in.locked = len(res.Batch) > 0
+		return res
+	})
 }
 
 func TestRetryPollsAgainSoon(t *testing.T) {

@@ -298,7 +298,7 @@ func TestSkipUnknownKeepsSanitizedType(t *testing.T) {
 	m := message("m1", "x")
 	m.Type = "bezahlt/f\xfcr"
 	b.setAside(failure(m, 0))
-	_, err := b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(ctx context.Context, tx pgx.Tx, f consumer.Failure) error {
+	_, err := stubinbox.RetryOne(b.ctx, b.Inbox, subscriber, func(ctx context.Context, tx pgx.Tx, f consumer.Failure) error {
 		return mux.Handle(ctx, tx, f.Message)
 	}, again)
 	require.Equal(t, 1, b.Int(t, "select (select count(*) from %s.effects) + (select count(*) from %s.failed_messages)"),

@@ -51,7 +51,7 @@ func TestOnceRejectsTheMessageOfItsHandler(t *testing.T) {
 
 	_, err = b.Inbox.SetAside(b.ctx, subscriber, consumer.Failure{Message: message("retried", "a"), Reason: consumer.ReasonFailed})
 	require.NoError(t, err)
-	f, err := b.Inbox.RetryDue(b.ctx, subscriber, new(stubinbox.Drain),
+	f, err := stubinbox.RetryOne(b.ctx, b.Inbox, subscriber,
 		func(ctx context.Context, tx pgx.Tx, f consumer.Failure) error { return check(ctx, tx, f.Message.ID) },
 		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
 	require.NoError(t, err)

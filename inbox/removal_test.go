@@ -17,7 +17,7 @@ func TestRemovalSparesOtherRecords(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.setAside(failure(message("m1", "x"), 0))
 	b.MustExec(t, "insert into %s.processed_messages (subscriber_id, message_id) values ('other', 'm1'), ($1, 'm2')", subscriber)
-	_, _ = b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain),
+	_, _ = stubinbox.RetryOne(b.ctx, b.Inbox, subscriber,
 		func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
 		func(_ *consumer.Failure, _ error, remove func() error) recovery.Disposition {
 			require.NoError(t, remove())

@@ -39,9 +39,11 @@ func newPlanFixture(t *testing.T) *planFixture {
 	return b
 }
 
-func (b *planFixture) retry(drain *stubinbox.Drain) *consumer.Failure {
-	f, err := b.oneConnection.RetryDue(b.t.Context(), "billing", drain,
-		func(ctx context.Context, tx pgx.Tx, _ consumer.Failure) error {
+// retry takes up to maxBatch messages, and none in advance.
+func (b *planFixture) retry(poller stubinbox.Poller, maxBatch int) stubinbox.Result {
+	limits := recovery.Limits{MaxBatch: maxBatch, More: func() bool { return false }}
+	res := b.oneConnection.RetrySession("billing", poller).Retry(b.t.Context(), limits,
+		func(ctx context.Context, tx pgx.Tx, _ []consumer.Failure) error {
 			// The first view has what this connection has not yet reported to the second.
 			return tx.QueryRow(ctx, `select own.seq_tup_read + own.idx_tup_fetch + reported.seq_tup_read + reported.idx_tup_fetch,
 					(select sum(pg_stat_get_xact_numscans(indexrelid) + idx_scan) from pg_stat_user_indexes i
@@ -50,8 +52,19 @@ func (b *planFixture) retry(drain *stubinbox.Drain) *consumer.Failure {
 				where relid = $1::text::regclass`, b.Table("failed_messages")).Scan(&b.rowsRead, &b.otherScans)
 		},
 		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
-	require.NoError(b.t, err)
-	return f
+	require.NoError(b.t, res.Err)
+	return res
+}
+
+// retryUntilBacklog retries messages until the inbox takes them without a lease.
+func (b *planFixture) retryUntilBacklog(poller stubinbox.Poller, maxBatch int) {
+	for {
+		res := b.retry(poller, maxBatch)
+		require.NotEmpty(b.t, res.Batch)
+		if res.FromBacklog {
+			return
+		}
+	}
 }
 
 // An idle runner polls an empty table, for which the server's cheapest plan takes quadratic time.
@@ -59,11 +72,11 @@ func TestRetryDoesNotReuseThePlanOfAnEmptyTable(t *testing.T) {
 	b := newPlanFixture(t)
 	b.MustExec(t, "vacuum analyze %s.failed_messages")
 	for range 10 { // the server considers a generic plan after five executions
-		require.Nil(t, b.retry(new(stubinbox.Drain)))
+		require.Empty(t, b.retry(stubinbox.Poller{}, 0).Batch)
 	}
 
 	b.store(planBacklog, planBacklog/2)
-	require.NotNil(t, b.retry(new(stubinbox.Drain)))
+	require.NotEmpty(t, b.retry(stubinbox.Poller{}, 0).Batch)
 	require.Less(t, b.rowsRead, 30*planBacklog)
 }
 
@@ -75,10 +88,7 @@ func TestBulkRetryDoesNotScanAllDueMessagesForEachKey(t *testing.T) {
 	b.MustExec(t, "vacuum analyze %s.failed_messages")
 	b.MustExec(t, "update %s.failed_messages set next_attempt_at = now()")
 
-	drain := newDrain(1)
-	for !drain.FromBacklog() {
-		require.NotNil(t, b.retry(drain))
-	}
+	b.retryUntilBacklog(runnerPoller(), 1)
 	require.Less(t, b.rowsRead, 30*planBacklog)
 }
 
@@ -92,15 +102,12 @@ func TestSecondBacklogIsNotSearchedThroughAnOperatorsIndex(t *testing.T) {
 	b.MustExec(t, "vacuum (analyze, truncate false) %s.failed_messages")
 	b.MustExec(t, "insert into %s.failed_messages overriding system value table %s.saved")
 
-	drain := newDrain(100)
-	drain.KeepOrder = true
-	for !drain.FromBacklog() {
-		require.NotNil(t, b.retry(drain))
-	}
+	poller := runnerPoller()
+	poller.KeepOrder = true
+	b.retryUntilBacklog(poller, 100)
 	before := b.otherScans
 	for range 3 {
-		require.NotNil(t, b.retry(drain))
-		require.Len(t, drain.Batch(), 100)
+		require.Len(t, b.retry(poller, 100).Batch, 100)
 	}
 	require.Less(t, b.otherScans-before, 30)
 }
@@ -138,17 +145,15 @@ func TestIdlePollPassesNoDeadRows(t *testing.T) {
 	require.NoError(t, err)
 	b.MustExec(t, "delete from %s.failed_messages")
 
-	drain := newDrain(0)
 	// The planner reads a page of each empty index. Passing the dead rows takes about 100.
-	require.Less(t, b.fewestPages(func() { require.Nil(t, b.retry(drain)) }), 20)
+	require.Less(t, b.fewestPages(func() { require.Empty(t, b.retry(runnerPoller(), 0).Batch) }), 20)
 }
 
 // The server keeps the plan that it chose for the empty table.
 func TestIdlePollReadsFewPagesOfASuddenBacklog(t *testing.T) {
 	b := newPlanFixture(t)
 	b.MustExec(t, "vacuum analyze %s.failed_messages")
-	drain := newDrain(0)
-	poll := func() { require.Nil(t, b.retry(drain)) }
+	poll := func() { require.Empty(t, b.retry(runnerPoller(), 0).Batch) }
 	for range 10 { // the server considers a generic plan after five executions
 		poll()
 	}
@@ -167,7 +172,7 @@ func TestSingleRetryReadsFewPages(t *testing.T) {
 			b.store(20*planBacklog, 20*planBacklog)
 			b.MustExec(t, "create table %s.saved as table %s.failed_messages")
 			fail := func() {
-				_, err := b.oneConnection.RetryDue(b.ctx, "billing", new(stubinbox.Drain), func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
+				_, err := stubinbox.RetryOne(b.ctx, b.oneConnection, "billing", func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
 					func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Rewritten })
 				require.ErrorIs(t, err, errHandler)
 			}
@@ -194,10 +199,5 @@ func TestRetryThroughAView(t *testing.T) {
 	b.requireInOrder(20)
 }
 
-// newDrain returns the Drain of a runner that takes up to limit messages per call, and none in advance.
-func newDrain(limit int) *recovery.Drain[consumer.Failure] {
-	return &recovery.Drain[consumer.Failure]{
-		Poller: recovery.Poller[consumer.Failure]{OnCount: func(int64) {}},
-		Limits: recovery.Limits{Limit: limit, More: func() bool { return false }},
-	}
-}
+// runnerPoller returns the Poller of a runner, for which the inbox also counts the messages that wait.
+func runnerPoller() stubinbox.Poller { return stubinbox.Poller{OnCount: func(int64) {}} }

@@ -38,11 +38,7 @@ func (b *fixture) setAside(f consumer.Failure) consumer.Verdict {
 
 // retry runs f for a due message and stores any failure.
 func (b *fixture) retry(f func(ctx context.Context, tx pgx.Tx) error) (*consumer.Failure, error) {
-	return b.retryWith(new(stubinbox.Drain), f)
-}
-
-func (b *fixture) retryWith(drain *stubinbox.Drain, f func(ctx context.Context, tx pgx.Tx) error) (*consumer.Failure, error) {
-	return b.RetryDue(b.ctx, subscriber, drain, func(ctx context.Context, tx pgx.Tx, failure consumer.Failure) error {
+	return stubinbox.RetryOne(b.ctx, b.Inbox, subscriber, func(ctx context.Context, tx pgx.Tx, failure consumer.Failure) error {
 		return b.do(f)(ctx, tx, []*consumer.Message{failure.Message})
 	}, again)
 }
@@ -77,7 +73,7 @@ func TestSetAsideKeepsTheMessage(t *testing.T) {
 	b.requireAside(1)
 
 	var seen *consumer.Message
-	_, err = b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
+	_, err = stubinbox.RetryOne(b.ctx, b.Inbox, subscriber, func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
 		seen = f.Message
 		return nil
 	}, again)
@@ -106,7 +102,7 @@ func TestSetAsideNilAndEmpty(t *testing.T) {
 	b.setAside(failure(tombstone, 0))
 	b.setAside(failure(empty, 0))
 	for range 2 {
-		_, err := b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
+		_, err := stubinbox.RetryOne(b.ctx, b.Inbox, subscriber, func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
 			m := f.Message
 			require.Equal(t, m.ID == "m1", m.Body == nil)
 			require.Nil(t, m.Key)
@@ -216,7 +212,7 @@ func TestSetAsidePanicLeavesNoTrace(t *testing.T) {
 func TestSetAsideNotCounted(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.setAside(failure(message("m1", "x"), 0))
-	_, err := b.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
+	_, err := stubinbox.RetryOne(b.ctx, b.Inbox, subscriber, func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
 		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
 	require.ErrorIs(t, err, errHandler)
 	require.Equal(t, 3, b.Int(t, "select attempts from %s.failed_messages"))
@@ -286,7 +282,7 @@ func TestSetAsideOutageIsNoCrash(t *testing.T) {
 	in, err := inbox.NewWithConfig(pool, inbox.Config{Schema: b.Schema})
 	require.NoError(t, err)
 	for range 3 {
-		_, err = in.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
+		_, err = stubinbox.RetryOne(b.ctx, in, subscriber, func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
 			require.Zero(t, f.Crashes)
 			proxy.Refuse()
 			proxy.Cut()
@@ -303,12 +299,12 @@ func TestSetAsideOutageIsNoCrash(t *testing.T) {
 	defer func() { _ = other.Rollback(b.ctx) }()
 	_, err = other.Exec(b.ctx, b.SQL("select from %s.failed_messages for update"))
 	require.NoError(t, err)
-	f, err := in.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), nil, nil)
+	f, err := stubinbox.RetryOne(b.ctx, in, subscriber, nil, nil)
 	require.NoError(t, err)
 	require.Nil(t, f)
 	require.NoError(t, other.Rollback(b.ctx))
 
-	_, err = in.RetryDue(b.ctx, subscriber, new(stubinbox.Drain), func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
+	_, err = stubinbox.RetryOne(b.ctx, in, subscriber, func(_ context.Context, _ pgx.Tx, f consumer.Failure) error {
 		require.Zero(t, f.Crashes)
 		return nil
 	}, again)

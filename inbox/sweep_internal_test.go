@@ -38,7 +38,7 @@ func TestSlowSweepLeavesTimeForRetries(t *testing.T) {
 	in, err := NewWithConfig(pool, Config{Schema: db.Schema})
 	require.NoError(t, err)
 	began := time.Now()
-	_, err = in.RetryDue(t.Context(), "billing", new(stubinbox.Drain), nil, nil)
+	_, err = stubinbox.RetryOne(t.Context(), in, "billing", nil, nil)
 	require.NoError(t, err)
 	require.Greater(t, in.stateOf("billing").sweeper.next.Sub(began), 3*sweepInterval)
 }

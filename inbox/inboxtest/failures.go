@@ -28,12 +28,14 @@ func (s suite[Tx]) setAside(ctx context.Context, m *consumer.Message, retryIn ti
 	require.Equal(s.t, want, got)
 }
 
-// retry retries the due message with a handler that returns outcome. It returns nil if none is due.
-func (s suite[Tx]) retry(ctx context.Context, outcome error, d recovery.Disposition) (given *consumer.Failure) {
+// retry retries the due message with a handler that returns handlerErr. It returns nil if none is due.
+func (s suite[Tx]) retry(ctx context.Context, handlerErr error, d recovery.Disposition) (given *consumer.Failure) {
 	s.t.Helper()
-	_, err := s.Inbox.RetryDue(ctx, subscriber, new(recovery.Drain[consumer.Failure]), func(ctx context.Context, tx Tx, f consumer.Failure) error {
-		given = &f
-		return errors.Join(s.Write(ctx, tx, f.Message.ID), outcome)
+	session := s.Inbox.RetrySession(subscriber, recovery.Poller[consumer.Failure]{})
+	defer session.Close(ctx)
+	res := session.Retry(ctx, recovery.Limits{}, func(ctx context.Context, tx Tx, batch []consumer.Failure) error {
+		given = new(batch[0])
+		return errors.Join(s.Write(ctx, tx, given.Message.ID), handlerErr)
 	}, func(f *consumer.Failure, _ error, remove func() error) recovery.Disposition {
 		f.Error = "later"
 		f.RetryIn = 0
@@ -43,7 +45,15 @@ func (s suite[Tx]) retry(ctx context.Context, outcome error, d recovery.Disposit
 		}
 		return d
 	})
-	require.ErrorIs(s.t, err, outcome)
+	require.ErrorIs(s.t, res.Err, handlerErr)
+	want := recovery.Committed
+	switch {
+	case given == nil:
+		want = recovery.NothingDue
+	case handlerErr != nil:
+		want = recovery.Disposed
+	}
+	require.Equal(s.t, want, res.Outcome)
 	return given
 }
 

@@ -1,6 +1,6 @@
 // Package recovery is the part of the contract between the runner and the PostgreSQL inbox that a service does
-// not use: sessions for new messages, and what the two tell each other so that a backlog in failed_messages
-// drains quickly, and never beside a new message of the same key.
+// not use: a [Session] for new messages, a [RetrySession] for stored ones, and what keeps the two from
+// running messages of the same key at once.
 package recovery
 
 import (

@@ -75,16 +75,3 @@ type TxControl[Tx, M, F, V any] interface {
 	// processed, and otherwise zero.
 	VerdictByPosition() V
 }
-
-// Disposition is what consumer.Inbox.RetryDue does with a message after a failed attempt.
-type Disposition uint8
-
-const (
-	// Undone leaves the message unchanged and due.
-	Undone Disposition = iota
-	// Rewritten saves the changes to the Failure.
-	Rewritten
-	// Removed commits the removal of the message and its deduplication record. A DeadLetter now
-	// has the message, which counts as new if it is sent back.
-	Removed
-)

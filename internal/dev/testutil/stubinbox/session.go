@@ -14,8 +14,6 @@ type (
 	Session[Tx any] = recovery.Session[Tx, *consumer.Message, consumer.Verdict]
 	// Control is the result of consumer.Inbox.Control.
 	Control[Tx any] = recovery.TxControl[Tx, *consumer.Message, consumer.Failure, consumer.Verdict]
-	// Drain is the argument of consumer.Inbox.RetryDue. Its zero value asks for one message.
-	Drain = recovery.Drain[consumer.Failure]
 	// ProcessFunc runs one transaction, like inbox.Inbox.Process.
 	ProcessFunc[Tx any] = func(ctx context.Context, subscriber string, ms []*consumer.Message,
 		apply func(context.Context, Tx, []*consumer.Message) error) ([]consumer.Verdict, error)
