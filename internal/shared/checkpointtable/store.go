@@ -292,13 +292,9 @@ func expectRows(n int) func(pgx.Rows) error {
 // The transaction takes its ID before it locks the table. A VACUUM FULL that waits for that lock then has a
 // later ID than the written rows, as rewrittenSQL expects.
 func (s Store) query(ctx context.Context, sql string, args []any, read func(pgx.Rows) error) error {
-	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {
-		var b pgx.Batch
-		b.Queue("begin isolation level read committed read write")
+	err := pgtx.InBatch(ctx, s.pool, pgtx.BeginWrite, func(b *pgx.Batch) {
 		b.Queue("select pg_catalog.pg_current_xact_id()")
 		b.Queue(sql, args...).Query(read)
-		b.Queue("commit")
-		return conn.SendBatch(ctx, &b).Close()
 	})
 	return pgtx.WithRemedy(err, s.schema, pgtx.RewindGrants)
 }

@@ -27,21 +27,16 @@ const CheckSubscriber = "ackafter check"
 // Locked runs f in a durable transaction that excludes concurrent changes to either setting. It calls f
 // again if the connection turns out to be read-only.
 func Locked(ctx context.Context, pool *pgxpool.Pool, schema string, f func(pgx.Tx) error) error {
-	return pgtx.WithConn(ctx, pool, func(conn *pgxpool.Conn) error {
-		err := pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
-			// The timeout keeps a frozen process from blocking the startup of others. pgx parses a time from text only in the ISO style.
-			if _, err := tx.Exec(ctx, `select set_config('idle_in_transaction_session_timeout', '10s', true),
+	_, err := pgtx.InConfirmedTx(ctx, pool, pgtx.Begin, func(tx pgx.Tx) error {
+		// The timeout keeps a frozen process from blocking the startup of others. pgx parses a time from text only in the ISO style.
+		if _, err := tx.Exec(ctx, `select set_config('idle_in_transaction_session_timeout', '10s', true),
 	set_config('datestyle', 'iso', true),
 	pg_advisory_xact_lock(hashtextextended('ackafter horizon ' || $1::text, 0)), `+pgtx.DurableSQL, pgx.QueryExecModeExec, schema); err != nil {
-				return err
-			}
-			return f(tx)
-		})
-		if err != nil {
 			return err
 		}
-		return pgtx.CheckCommit(ctx, conn)
+		return f(tx)
 	})
+	return err
 }
 
 // Nanoseconds returns SQL that converts an interval to a time.Duration. Unlike pgtext.NanosecondsSQL it

@@ -1,8 +1,8 @@
 package main
 
 var failuresMutants = []mutant{
-	{"failures: a discard that the standby lacks is done", "failures/store.go",
-		"err == nil && mode == pgx.ReadWrite", "false", "./cmd/ackafter", "StandbyLacks"},
+	{"failures: a discard that the standby lacks is done", "internal/postgres/pgtx/transaction.go",
+		"return CheckCommit(ctx, conn)", "return nil", "./cmd/ackafter", "StandbyLacks"},
 	{"operators: an edit overwrites another one", "failures/revision.go",
 		"s.revision != present[0]:", "false:", "./failures", "ConcurrentEdits"},
 	{"operators: a processed redelivery is restored", "failures/bulk.go",
