@@ -13,7 +13,7 @@ import (
 // [NewWaits]. It is not safe for concurrent use.
 type Waits struct {
 	min, max time.Duration
-	next     time.Duration // zero means min
+	failures int
 }
 
 // NewWaits returns a backoff that doubles from b.Min to b.Max. A Min of zero or less means
@@ -30,13 +30,12 @@ func (w *Waits) Wait(ctx context.Context) { syncutil.Sleep(ctx, w.Next()) }
 
 // Next returns a random delay between half and all of the current interval, and doubles the interval.
 func (w *Waits) Next() time.Duration {
-	d := max(w.next, w.min)
-	w.next = min(2*d, w.max)
-	return backoff.Between(d-d/2, d)
+	w.failures++
+	return backoff.Jittered(w.min, w.max, w.failures)
 }
 
 // Reset returns to the minimum interval. Call it after a success.
-func (w *Waits) Reset() { w.next = 0 }
+func (w *Waits) Reset() { w.failures = 0 }
 
 // Lasted records the lifetime of a connection that was lost. It resets the backoff if the
 // connection was stable, meaning that it lasted at least ten times the minimum interval.

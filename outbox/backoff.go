@@ -3,19 +3,18 @@ package outbox
 import (
 	"time"
 
-	"github.com/ackafter/ackafter/brokers"
-	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/util/backoff"
 )
 
-// outageWaits returns the backoff used while the database or the broker is unavailable.
-func outageWaits() *brokers.Waits {
-	return brokers.NewWaits(consumer.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second})
+// outageDelay returns the delay before the next attempt while the database or the broker is unavailable.
+func outageDelay(failures int) time.Duration {
+	return backoff.Jittered(100*time.Millisecond, 5*time.Second, failures)
 }
 
 // backoffState holds the earliest time at which a failed operation may be retried.
 type backoffState struct {
-	waits *brokers.Waits // nil after a success
-	until time.Time
+	failures int // since the last success
+	until    time.Time
 }
 
 func (b *backoffState) record(err error) {
@@ -23,8 +22,6 @@ func (b *backoffState) record(err error) {
 		*b = backoffState{}
 		return
 	}
-	if b.waits == nil {
-		b.waits = outageWaits()
-	}
-	b.until = time.Now().Add(b.waits.Next())
+	b.failures++
+	b.until = time.Now().Add(outageDelay(b.failures))
 }

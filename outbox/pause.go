@@ -47,7 +47,7 @@ type pause struct {
 func (p *pause) extend(cause error, now time.Time) {
 	p.failures++
 	p.cause = cause
-	delay := backoff.Between(p.probeInterval()/2, p.probeInterval())
+	delay := backoff.Jittered(minPause, maxPause, p.failures)
 	requested := min(requestedDelay(cause), maxRequestedPause)
 	p.nextProbe = now.Add(max(delay, requested))
 	p.reservedUntil = time.Time{}

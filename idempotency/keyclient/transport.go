@@ -193,8 +193,7 @@ func (t *Transport) send(base http.RoundTripper, r *http.Request, attempts int) 
 // delay returns the wait before the next attempt, and whether to make one. response is nil after an error.
 func (t *Transport) delay(ctx context.Context, attempt int, response *http.Response) (time.Duration, bool) {
 	limit := cmp.Or(t.MaxDelay, 10*time.Second)
-	delay := min(backoff.Exponential(200*time.Millisecond, limit, attempt), limit)
-	delay = backoff.Between(delay/2, delay)
+	delay := backoff.Jittered(200*time.Millisecond, limit, attempt)
 	if response != nil {
 		if !isTemporary(response) {
 			return 0, false

@@ -38,6 +38,12 @@ var ownedJobs = []struct {
 		remedy:   "begin a transaction with a function or constant of pgtx, such as InTx",
 		examples: []string{`b.Queue("begin isolation level read committed")`, `pgx.BeginFunc(ctx, conn, f)`, `pool.BeginTx(ctx, pgx.TxOptions{})`},
 	},
+	{
+		owners:   "brokers/nats/takeover.go outbox/shard_reader.go", // each says why
+		pattern:  `(?i)(delay|wait|interval|next)\w* (= min\(2 ?\*|\*= 2\b)`,
+		remedy:   "compute a growing delay with package backoff",
+		examples: []string{`delay = min(2*delay, time.Minute)`, `w.wait *= 2`},
+	},
 }
 
 func TestEachJobHasOneImplementation(t *testing.T) {

@@ -1,4 +1,5 @@
-// Package backoff computes retry delays.
+// Package backoff computes retry delays. It holds no state: callers count their failures, or let
+// brokers.Waits do so.
 package backoff
 
 import (
@@ -16,7 +17,13 @@ func Exponential(first, limit time.Duration, failures int) time.Duration {
 		}
 		d *= 2
 	}
-	return d
+	return min(d, limit)
+}
+
+// Jittered returns a random delay between half and all of [Exponential].
+func Jittered(first, limit time.Duration, failures int) time.Duration {
+	d := Exponential(first, limit, failures)
+	return Between(d-d/2, d)
 }
 
 // Between returns a uniformly random delay from low to high inclusive, so that workers that failed

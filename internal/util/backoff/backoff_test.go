@@ -13,6 +13,15 @@ func TestExponentialDoublesUpToTheLimit(t *testing.T) {
 		require.Equal(t, want, Exponential(10, 50, failures))
 	}
 	require.EqualValues(t, int64(math.MaxInt64), Exponential(1, math.MaxInt64, math.MaxInt))
+	require.EqualValues(t, 5, Exponential(10, 5, 1))
+}
+
+func TestJitteredIsAtLeastHalf(t *testing.T) {
+	seen := map[time.Duration]bool{}
+	for range 1000 {
+		seen[Jittered(1, 100, 3)] = true
+	}
+	require.Equal(t, map[time.Duration]bool{2: true, 3: true, 4: true}, seen)
 }
 
 func TestBetweenIncludesBothEnds(t *testing.T) {
