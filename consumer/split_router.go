@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/ackafter/ackafter/internal/util/logsample"
 )
 
 // shardRouter finds the shards of one stream's messages, and holds those that have none.
@@ -13,7 +15,7 @@ type shardRouter struct {
 	shardOf func(*Message) (string, error)
 	deliver func(shard string, m splitMessage)
 	warn    func(problem string)
-	warning logThrottle
+	warning logsample.Throttle
 	listed  atomic.Pointer[[]Unstored] // Health must not wait for the user's function
 
 	mu          sync.Mutex
@@ -76,7 +78,7 @@ func (r *shardRouter) report() {
 		list = append(list, Unstored{ID: u.m.ID, Position: u.m.Position, Since: u.since, Error: "no shard: " + errorText(u.err)})
 	}
 	r.listed.Store(&list)
-	if len(list) > 0 && r.warning.allow() {
+	if len(list) > 0 && r.warning.Allow(time.Minute) {
 		r.warn(fmt.Sprintf("messages stay unacknowledged until Split's route finds their shard; the first of %d is at %s: %q",
 			len(r.held), list[0].Position, list[0].Error))
 	}

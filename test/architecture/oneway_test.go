@@ -44,6 +44,12 @@ var ownedJobs = []struct {
 		remedy:   "compute a growing delay with package backoff",
 		examples: []string{`delay = min(2*delay, time.Minute)`, `w.wait *= 2`},
 	},
+	{
+		owners:   "outbox/targets.go",
+		pattern:  `(?i)\b(warned|warnedAt|loggedAt|lastWarning) +(time\.Time|map\[|sync\.Map)|warning +sync\.Once`,
+		remedy:   "limit a warning with logsample.Throttle or logsample.Throttles",
+		examples: []string{`var lastWarning time.Time`, `warned map[string]bool`, `spoolWarning sync.Once`},
+	},
 }
 
 func TestEachJobHasOneImplementation(t *testing.T) {

@@ -1,4 +1,7 @@
 // Package logsample limits how often a log line repeats, so that a failing handler cannot fill a disk.
+//
+// [New] is the last resort for all lines of a logger, and allows long bursts. A warning about a lasting condition has
+// its own [Throttle] or [Throttles].
 package logsample
 
 import (
