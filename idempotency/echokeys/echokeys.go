@@ -15,6 +15,7 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/ackafter/ackafter/idempotency"
+	"github.com/ackafter/ackafter/internal/util/httpmethod"
 )
 
 // Middleware runs a handler once per tenant and key, like idempotency.Keys.Handle. Register it after
@@ -33,7 +34,7 @@ func Middleware(keys *idempotency.Keys, operation string) echo.MiddlewareFunc {
 		return func(c echo.Context) error {
 			outer := c.Response()
 			request := c.Request()
-			if isSafe(request.Method) {
+			if httpmethod.IsSafe(request.Method) {
 				return next(c)
 			}
 			var reported error // already has its response, but outer middleware may log it
@@ -131,8 +132,4 @@ type contextKey struct{}
 func Context(r *http.Request) echo.Context {
 	c, _ := r.Context().Value(contextKey{}).(echo.Context)
 	return c
-}
-
-func isSafe(method string) bool {
-	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/fence"
 	"github.com/ackafter/ackafter/internal/shared/outboxrow"
 	"github.com/ackafter/ackafter/internal/util/backoff"
+	"github.com/ackafter/ackafter/internal/util/httpmethod"
 	"github.com/ackafter/ackafter/steps"
 )
 
@@ -57,8 +58,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if base == nil {
 		base = http.DefaultTransport
 	}
-	switch r.Method {
-	case "", http.MethodGet, http.MethodHead, http.MethodOptions:
+	if httpmethod.IsSafe(cmp.Or(r.Method, http.MethodGet)) {
 		return base.RoundTrip(r)
 	}
 	// A dial error proves nothing: net/http also dials to resend a request whose connection was lost.

@@ -50,6 +50,12 @@ var ownedJobs = []struct {
 		remedy:   "limit a warning with logsample.Throttle or logsample.Throttles",
 		examples: []string{`var lastWarning time.Time`, `warned map[string]bool`, `spoolWarning sync.Once`},
 	},
+	{
+		owners:   "internal/util/httpmethod",
+		pattern:  `http\.MethodOptions|"OPTIONS"`,
+		remedy:   "use httpmethod.IsSafe",
+		examples: []string{`case http.MethodGet, http.MethodHead, http.MethodOptions:`},
+	},
 }
 
 func TestEachJobHasOneImplementation(t *testing.T) {

@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -10,10 +11,10 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/ackafter/ackafter/internal/link/aftercommit"
+	"github.com/ackafter/ackafter/internal/util/httpmethod"
 )
 
 // KeyHeader is the conventional header for an idempotency key, specified in an IETF draft.
@@ -32,7 +33,7 @@ type Call struct {
 
 // acts is false for a read, for the request of an OAuth token, and in a function of inbox.AfterCommit.
 func acts(c Call) bool {
-	reads := slices.Contains([]string{"", http.MethodGet, http.MethodHead, http.MethodOptions}, c.Method)
+	reads := httpmethod.IsSafe(cmp.Or(c.Method, http.MethodGet))
 	return !reads && c.Parameters["grant_type"] == "" && !aftercommit.Running(c.Context())
 }
 
