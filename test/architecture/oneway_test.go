@@ -60,21 +60,25 @@ var ownedJobs = []struct {
 
 func TestEachJobHasOneImplementation(t *testing.T) {
 	t.Parallel()
-	files := productFiles(t)
+	code := map[string][]string{}
+	for _, file := range productFiles(t) {
+		text, err := os.ReadFile(filepath.Join(root, file))
+		require.NoError(t, err)
+		code[file] = strings.Split(string(text), "\n")
+	}
 	for _, job := range ownedJobs {
 		pattern := regexp.MustCompile(job.pattern)
 		for _, example := range job.examples {
 			require.Regexp(t, pattern, example)
 		}
-		for _, file := range files {
+		for file, lines := range code {
 			if matches(job.owners, path.Dir(file)) || matches(job.owners, file) {
 				continue
 			}
-			code, err := os.ReadFile(filepath.Join(root, file))
-			require.NoError(t, err)
-			for i, line := range strings.Split(string(code), "\n") {
-				if found := pattern.FindString(line); found != "" && !strings.HasPrefix(strings.TrimSpace(line), "//") {
-					t.Errorf("%s:%d has %q: %s", file, i+1, found, job.remedy)
+			for i, line := range lines {
+				isComment := strings.HasPrefix(strings.TrimSpace(line), "//")
+				if !isComment && pattern.MatchString(line) {
+					t.Errorf("%s:%d has %q: %s", file, i+1, pattern.FindString(line), job.remedy)
 				}
 			}
 		}
