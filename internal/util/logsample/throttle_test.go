@@ -13,9 +13,9 @@ func TestThrottleAllowsOneLinePerInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var warning Throttle
 		require.True(t, warning.Allow(time.Minute))
-		time.Sleep(time.Minute - 1)
+		time.Sleep(time.Minute - time.Nanosecond)
 		require.False(t, warning.Allow(time.Minute))
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.True(t, warning.Allow(time.Minute), "a line that was not allowed starts no interval")
 		require.False(t, warning.Allow(time.Minute))
 	})
