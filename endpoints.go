@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
-	"github.com/ackafter/ackafter/internal/shared/workertable"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
+	"github.com/ackafter/ackafter/internal/workers/workertable"
 	"github.com/ackafter/ackafter/webhook"
 )
 

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/aftercommit"
+	"github.com/ackafter/ackafter/internal/handlertx/aftercommit"
 )
 
 // afterCommitCall names a function of inbox.AfterCommit in health reports.

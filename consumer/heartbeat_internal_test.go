@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
 // partitionedSource reports one lag for each of its partitions.

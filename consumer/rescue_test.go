@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
 )
 
 // limitedSource reports the messages that have the header "near" as redelivered, and as near the delivery limit.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 	"github.com/ackafter/ackafter/internal/util/unwrap"
 )

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 

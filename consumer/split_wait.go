@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 )
 
 // wait combines the waits of the shards that have messages. The result is partial, because the

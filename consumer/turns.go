@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer/internal/inflight"
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
 

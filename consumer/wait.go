@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/ackafter/ackafter/consumer/internal/breaker"
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 )
 
 // wait tells the source why the runner's messages are not being settled. It returns nil if they

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
-	"github.com/ackafter/ackafter/internal/shared/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txguard"
 )
 
 const (

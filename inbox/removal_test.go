@@ -10,7 +10,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 func TestRemovalSparesOtherRecords(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
-	"github.com/ackafter/ackafter/internal/link/replay"
+	"github.com/ackafter/ackafter/internal/restore/replay"
 )
 
 func TestBatchBehindAPoolerIdentifiesItsServerOnce(t *testing.T) {

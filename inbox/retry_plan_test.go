@@ -14,7 +14,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 // planFixture retries on one connection, in a table whose statistics change only when the test says so.

@@ -15,7 +15,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
-	"github.com/ackafter/ackafter/internal/shared/horizon"
+	"github.com/ackafter/ackafter/internal/tables/horizon"
 )
 
 func TestCancelledWaitForAStandbyIsNoConfirmation(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/internal/handlertx/txguard"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
-	"github.com/ackafter/ackafter/internal/shared/txguard"
 )
 
 // onCommit makes COMMIT run a PL/pgSQL statement for each new row of table.

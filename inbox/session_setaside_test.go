@@ -19,8 +19,8 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/link/recovery"
-	"github.com/ackafter/ackafter/internal/shared/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txguard"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 const forGood = -1

@@ -16,8 +16,8 @@ import (
 	"context"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/origin"
-	"github.com/ackafter/ackafter/internal/link/replay"
+	"github.com/ackafter/ackafter/internal/restore/replay"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 )
 
 // Header is the message header that carries an operation ID. A message whose header is missing or is

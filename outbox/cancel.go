@@ -10,7 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
-	"github.com/ackafter/ackafter/internal/shared/outboxrow"
+	"github.com/ackafter/ackafter/internal/tables/outboxrow"
 	"github.com/ackafter/ackafter/internal/util/validate"
 )
 

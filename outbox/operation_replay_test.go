@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/replay"
+	"github.com/ackafter/ackafter/internal/restore/replay"
 )
 
 func TestEventsOfAReplayedMessageKeepItsTimeUnlessTheyAreDueAfterTheRestore(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/postgres/rowsecurity"
-	"github.com/ackafter/ackafter/internal/shared/failedrow"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 )
 
 // rowSecurityInterval is the time between checks while row-level security applies to the dispatcher.

@@ -1,6 +1,6 @@
 package outbox
 
-import "github.com/ackafter/ackafter/internal/shared/failedrow"
+import "github.com/ackafter/ackafter/internal/retry/failedrow"
 
 // This file has the statements for the events in failed_messages.
 

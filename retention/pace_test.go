@@ -9,7 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
-	"github.com/ackafter/ackafter/internal/shared/horizon"
+	"github.com/ackafter/ackafter/internal/tables/horizon"
 )
 
 func TestEachTableFollowsItsOwnPeriod(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/shared/steprow"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 

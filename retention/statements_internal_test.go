@@ -11,7 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/sqlfile"
-	"github.com/ackafter/ackafter/internal/shared/horizon"
+	"github.com/ackafter/ackafter/internal/tables/horizon"
 )
 
 // statementsFile replaces the current time in statements, so that each run writes the same file.

@@ -3,7 +3,7 @@ package retention
 import (
 	"time"
 
-	"github.com/ackafter/ackafter/internal/shared/horizon"
+	"github.com/ackafter/ackafter/internal/tables/horizon"
 )
 
 // table defines when the rows of a table expire.

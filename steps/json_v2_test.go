@@ -5,7 +5,7 @@ import (
 	"encoding/json/v2"
 	"testing"
 
-	"github.com/ackafter/ackafter/internal/shared/steprow"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/steps"
 )
 

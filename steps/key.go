@@ -3,7 +3,7 @@ package steps
 import (
 	"strconv"
 
-	"github.com/ackafter/ackafter/internal/link/origin"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 )
 
 // Providers store these keys, so their derivation must never change.

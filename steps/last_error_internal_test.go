@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/shared/steprow"
-	"github.com/ackafter/ackafter/internal/shared/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txguard"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 )
 
 func TestStoredErrorsKeepTheirMeaning(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/ackafter/ackafter/internal/link/steptrace"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // keyedFunc is a call, compensation or lookup that returns its result as JSON.

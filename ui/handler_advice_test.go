@@ -7,7 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
-	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 func TestOnlyAPostponedMessageNeedsNoAction(t *testing.T) {

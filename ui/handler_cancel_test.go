@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/shared/timeline"
+	"github.com/ackafter/ackafter/internal/tables/timeline"
 	"github.com/ackafter/ackafter/ui"
 )
 

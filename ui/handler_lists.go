@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/link/recovery"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 // pageSize is the number of messages on a page of a list.

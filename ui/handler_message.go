@@ -13,7 +13,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/shared/steprow"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 	"github.com/ackafter/ackafter/workers"
 )
 

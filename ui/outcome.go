@@ -9,9 +9,9 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
 // outcome is what has become of a message since an operator retried it.

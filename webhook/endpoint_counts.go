@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 )
 
 // Requests returns the counts that heartbeats carry to `ackafter status`. A service does not need it.

@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/origin"
-	"github.com/ackafter/ackafter/internal/shared/observe"
+	"github.com/ackafter/ackafter/internal/tracing/observe"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 	"github.com/ackafter/ackafter/operation"
 )
 

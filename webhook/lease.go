@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/replay"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
+	"github.com/ackafter/ackafter/internal/restore/replay"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 

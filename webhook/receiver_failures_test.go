@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/shared/outboxrow"
+	"github.com/ackafter/ackafter/internal/tables/outboxrow"
 )
 
 func TestDeliveryByAnotherDispatcherEndsAFailureStreak(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 func TestMessageTellsAnOutageFromAPostponement(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/shared/searchpath"
+	"github.com/ackafter/ackafter/internal/tables/searchpath"
 	"github.com/ackafter/ackafter/migrations"
 )
 

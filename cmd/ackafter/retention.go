@@ -11,7 +11,7 @@ import (
 	"github.com/ackafter/ackafter/internal/operator"
 	service "github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/shared/horizon"
+	"github.com/ackafter/ackafter/internal/tables/horizon"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/retention"
 )

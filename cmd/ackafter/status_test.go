@@ -15,7 +15,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 	"github.com/ackafter/ackafter/ui"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/link/origin"
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/shared/timeline"
+	"github.com/ackafter/ackafter/internal/tables/timeline"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 )
 
 const partialLabel = "matching entries only"

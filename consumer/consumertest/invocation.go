@@ -3,8 +3,8 @@ package consumertest
 import (
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/handlertx/txguard"
 	"github.com/ackafter/ackafter/internal/sandbox"
-	"github.com/ackafter/ackafter/internal/shared/txguard"
 )
 
 // invocation is one call of the handler.

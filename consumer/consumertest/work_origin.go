@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/origin"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 )
 
 // withOrigin adds the subscriber and the message ID that steps and inbox.Stale take from a runner's context.

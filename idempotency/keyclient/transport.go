@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/postgres/fence"
-	"github.com/ackafter/ackafter/internal/shared/outboxrow"
+	"github.com/ackafter/ackafter/internal/handlertx/fence"
+	"github.com/ackafter/ackafter/internal/tables/outboxrow"
 	"github.com/ackafter/ackafter/internal/util/backoff"
 	"github.com/ackafter/ackafter/internal/util/httpmethod"
 	"github.com/ackafter/ackafter/steps"

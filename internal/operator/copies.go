@@ -13,7 +13,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/shared/failedrow"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 )
 
 // A Copy is a mismatch: another body that has arrived with the ID of a message.

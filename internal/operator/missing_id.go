@@ -1,7 +1,7 @@
 package operator
 
 import (
-	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 

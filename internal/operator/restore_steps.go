@@ -8,10 +8,10 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/link/replay"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/shared/failedrow"
+	"github.com/ackafter/ackafter/internal/restore/replay"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 	"github.com/ackafter/ackafter/migrations"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/link/recovery"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 // unidentifiedPrefix begins the placeholder ID of a message that arrived without an ID. Unlike the

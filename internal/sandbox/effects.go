@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/origin"
 	"github.com/ackafter/ackafter/internal/sandbox/tables"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 	"github.com/ackafter/ackafter/outbox"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/ackafter/ackafter/internal/postgres/fence"
+	"github.com/ackafter/ackafter/internal/handlertx/fence"
 	"github.com/ackafter/ackafter/internal/sandbox/provider"
 	"github.com/ackafter/ackafter/operation"
 	"github.com/ackafter/ackafter/outbox"

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/link/steptrace"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // StepTracer returns the tracer for a steps.Store.

@@ -13,7 +13,7 @@ import (
 )
 
 // stateOwners may spell out the states of failed_messages, and use the markers in its column error.
-const stateOwners = "internal/shared/failedrow internal/link/recovery"
+const stateOwners = "internal/retry/failedrow internal/retry/recovery"
 
 var stateInSQL = regexp.MustCompile(`'behind'|reason (=|<>|in|not in) \(?'|next_attempt_at is (not )?null|unfinished > 0|waiting for a dependency: `)
 
@@ -28,7 +28,7 @@ func TestOnlyFailedrowSpellsOutStates(t *testing.T) {
 		require.NoError(t, err)
 		for node := range ast.Preorder(syntax) {
 			if found := spelledOutState(node); found != "" {
-				t.Errorf("%s:%d has %q: use internal/shared/failedrow", file, positions.Position(node.Pos()).Line, found)
+				t.Errorf("%s:%d has %q: use internal/retry/failedrow", file, positions.Position(node.Pos()).Line, found)
 			}
 		}
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
-	"github.com/ackafter/ackafter/internal/link/slowcall"
+	"github.com/ackafter/ackafter/internal/handlertx/slowcall"
 	"github.com/ackafter/ackafter/steps"
 )
 

@@ -22,9 +22,9 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/broker/rejection"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
-	"github.com/ackafter/ackafter/internal/link/rejection"
 )
 
 const (

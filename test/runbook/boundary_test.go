@@ -18,8 +18,8 @@ import (
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/link/replay"
 	operations "github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/restore/replay"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/webhook"
 )

@@ -25,8 +25,8 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/subprocess"
 	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
-	"github.com/ackafter/ackafter/internal/link/origin"
 	"github.com/ackafter/ackafter/internal/operator"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 	"github.com/ackafter/ackafter/retention"
 	"github.com/ackafter/ackafter/steps"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/recovery"
-	"github.com/ackafter/ackafter/internal/shared/failedrow"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 func TestErrorTextDoesNotLiftThePostponeLimit(t *testing.T) {

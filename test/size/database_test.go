@@ -13,8 +13,8 @@ import (
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
-	"github.com/ackafter/ackafter/internal/link/replay"
-	"github.com/ackafter/ackafter/internal/shared/timeline"
+	"github.com/ackafter/ackafter/internal/restore/replay"
+	"github.com/ackafter/ackafter/internal/tables/timeline"
 	"github.com/ackafter/ackafter/migrations"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/shared/workertable"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
+	"github.com/ackafter/ackafter/internal/workers/workertable"
 	"github.com/ackafter/ackafter/migrations"
 	"github.com/ackafter/ackafter/steps"
 	"github.com/ackafter/ackafter/ui"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ackafter/ackafter/brokers"
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 )
 
 // Group is what a source knows about its group at startup.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/internal/window"
-	"github.com/ackafter/ackafter/internal/link/checkpoint"
+	"github.com/ackafter/ackafter/internal/restore/checkpoint"
 )
 
 // ListFunc returns the result of a ListOffsets request for one partition. timestamp is in Unix milliseconds, or is a

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/internal/commitmeta"
 	"github.com/ackafter/ackafter/brokers/internal/window"
-	"github.com/ackafter/ackafter/internal/link/checkpoint"
+	"github.com/ackafter/ackafter/internal/restore/checkpoint"
 )
 
 // Bounds are a partition's first offset, and the offset after its last readable record.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
-	"github.com/ackafter/ackafter/internal/shared/horizon"
+	"github.com/ackafter/ackafter/internal/tables/horizon"
 )
 
 // fixture has a daily job whose last tick was half a day ago, which is older than its CatchUp.

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/link/recovery"
 	"github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 func TestLongWaitForADependencyIsReported(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 )
 
 // This file describes the requests of webhook endpoints, which their processes count in memory.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
 func TestDelayDuringAPause(t *testing.T) {

@@ -1,7 +1,7 @@
 package status
 
 import (
-	"github.com/ackafter/ackafter/internal/shared/failedrow"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 	"github.com/ackafter/ackafter/outbox"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
 // This file judges the two queues in PostgreSQL: the outbox and the stored webhooks. The table shows the

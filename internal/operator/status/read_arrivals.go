@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
-	"github.com/ackafter/ackafter/internal/shared/outboxrow"
+	"github.com/ackafter/ackafter/internal/tables/outboxrow"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
 // arrivalRows is how many of its newest rows the shards of a queue share. It must cover several bursts,

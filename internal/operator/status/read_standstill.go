@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/shared/failedrow"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 )
 
 // standstillBudget is the number of rows that all subscribers and reasons share, for each end of their periods.

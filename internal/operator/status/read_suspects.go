@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/shared/failedrow"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 )
 
 // suspectSQL finds the message that the most workers have begun and not finished, within the period $2. The first two

@@ -16,8 +16,8 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
-	"github.com/ackafter/ackafter/internal/shared/workertable"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
+	"github.com/ackafter/ackafter/internal/workers/workertable"
 )
 
 func mustRead(t *testing.T, pool *pgxpool.Pool, schema string) *Status {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/checkpoint"
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
-	"github.com/ackafter/ackafter/internal/shared/checkpointtable"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/restore/checkpoint"
+	"github.com/ackafter/ackafter/internal/restore/checkpointtable"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/ackafter/ackafter/internal/shared/horizon"
+	"github.com/ackafter/ackafter/internal/tables/horizon"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/link/checkpoint"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/operator/status"
-	"github.com/ackafter/ackafter/internal/shared/checkpointtable"
+	"github.com/ackafter/ackafter/internal/restore/checkpoint"
+	"github.com/ackafter/ackafter/internal/restore/checkpointtable"
 	"github.com/ackafter/ackafter/outbox"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/memory"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
 // timeline is twenty minutes of a service.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 )
 
 // partitionName matches the name of a Kafka source's stream, such as "payments/3".

@@ -5,9 +5,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/link/checkpoint"
-	"github.com/ackafter/ackafter/internal/link/heartbeat"
-	"github.com/ackafter/ackafter/internal/link/sourcelink"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/restore/checkpoint"
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
 func subscriberWith(samples ...heartbeat.Sample) *Subscriber {

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/shared/failedrow"
-	"github.com/ackafter/ackafter/internal/shared/steprow"
-	"github.com/ackafter/ackafter/internal/shared/workertable"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
+	"github.com/ackafter/ackafter/internal/workers/workertable"
 )
 
 // The next three queries read the $2 oldest rows of one reason, for each subscriber in $1. The reason is a range,

@@ -3,9 +3,9 @@ package checks
 import (
 	"fmt"
 
-	"github.com/ackafter/ackafter/internal/link/steptrace"
 	"github.com/ackafter/ackafter/internal/sandbox"
 	"github.com/ackafter/ackafter/internal/sandbox/provider"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // repeatedName reports an attempt that asks again for a finished step. Package steps cannot reject that if the

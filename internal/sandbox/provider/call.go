@@ -13,7 +13,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/link/aftercommit"
+	"github.com/ackafter/ackafter/internal/handlertx/aftercommit"
 	"github.com/ackafter/ackafter/internal/util/httpmethod"
 )
 

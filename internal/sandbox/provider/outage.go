@@ -4,7 +4,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/link/steptrace"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // Outage makes the requests of steps and compensations fail, as its plan says. Each attempt gets at most one planned

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/ackafter/ackafter/internal/link/steptrace"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // Unreachable fails the steps that an [Outage] cannot reach, because they send no request through Env.HTTP, as with a

@@ -19,7 +19,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/shared/checkpointtable"
+	"github.com/ackafter/ackafter/internal/restore/checkpointtable"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 	"github.com/ackafter/ackafter/workers"
 )

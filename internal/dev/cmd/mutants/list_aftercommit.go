@@ -3,11 +3,11 @@ package main
 var afterCommitMutants = []mutant{
 	{"after commit: a function follows a failed commit", "inbox/session.go",
 		"c, done); err != nil {", "c, done); err != nil {\n\t\ts.conn.Committed(ctx, done.AfterCommit, nil)", "./test/e2e", "CacheAndCounter"},
-	{"after commit: a function survives the rollback of its savepoint", "internal/shared/txguard/aftercommit.go",
+	{"after commit: a function survives the rollback of its savepoint", "internal/handlertx/txguard/aftercommit.go",
 		"if remains[c.mark] {", "if remains[\"\"] {", "./inbox", "AfterCommitIsUndone"},
-	{"after commit: a failed message of a committed batch keeps its function", "internal/shared/txguard/guard.go",
+	{"after commit: a failed message of a committed batch keeps its function", "internal/handlertx/txguard/guard.go",
 		"g.atCommit.callbacks = g.atCommit.callbacks[:g.turn.earlierCallbacks]", "", "./inbox", "AfterCommitIgnoresAFailedMessage"},
-	{"after commit: a goroutine of a failed handler registers a function", "internal/shared/txguard/aftercommit.go",
+	{"after commit: a goroutine of a failed handler registers a function", "internal/handlertx/txguard/aftercommit.go",
 		"return h == nil || h.MessageID() == g.turn.message.ID", "return true", "./inbox", "AfterCommitIgnoresAFailedMessage"},
 	{"after commit: a function follows a stored error response", "idempotency/transaction.go",
 		"if t.cfg.commits(answer.Status) {\n\t\tt.conn.Committed", "if true {\n\t\tt.conn.Committed", "./idempotency", "AfterCommit"},
@@ -15,6 +15,6 @@ var afterCommitMutants = []mutant{
 		"if functions == nil || inv.handlerErr != nil {", "if true {", "./inbox", "AfterCommitCanUse"},
 	{"after commit: a request's context is canceled before its functions", "idempotency/transaction.go",
 		"t.afterCommit.CancelHandler = cancel", "t.afterCommit.CancelHandler = cancel\n\tcancel()", "./idempotency", "AfterCommit"},
-	{"after commit: a failed handler gets ErrNoHandler", "internal/link/aftercommit/aftercommit.go",
+	{"after commit: a failed handler gets ErrNoHandler", "internal/handlertx/aftercommit/aftercommit.go",
 		"f != nil && HandlerOf(f.Ctx) == HandlerOf(ctx)", "f != nil", "./inbox", "AfterCommitIgnoresAFailedMessage"},
 }

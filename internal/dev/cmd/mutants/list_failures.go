@@ -9,7 +9,7 @@ var failuresMutants = []mutant{
 		"where p.processed_at <= d.discarded_at or", "where true or", "./failures", "RestoreAllAfter"},
 	{"operators: an empty selection discards everything", "ui/handler_bulk.go",
 		`r.Form.Has("selected")`, "false", "./ui", "OnlyWhatWasConfirmed"},
-	{"operation: tenants share a step scope", "internal/link/origin/origin.go",
+	{"operation: tenants share a step scope", "internal/tracing/origin/origin.go",
 		`"request", tenant, name`, `"request", name`, "./operation", "RequestStarts"},
 	{"operation: a webhook's sender chooses the operation", "webhook/endpoint_operation.go",
 		"remove(origin.Header)", "remove()", "./operation", "NotTrusted"},

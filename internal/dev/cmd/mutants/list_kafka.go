@@ -79,7 +79,7 @@ var kafkaMutants = []mutant{
 		"	maps.Copy(readers, own)\n", "", "./brokers/kafka", "TestAssignBalancesPartitions"},
 	{"aborted transactions are read", "brokers/kafka/internal/wire/transactions.go",
 		"func (f *abortFilter) apply(b *Batch) {\n", "func (f *abortFilter) apply(b *Batch) {\n	if f != nil {\n		return\n	}\n", "module test/interop/kfake", "TestReadCommitted"},
-	{"a database that is behind the committed offset is trusted", "internal/link/checkpoint/start.go",
+	{"a database that is behind the committed offset is trusted", "internal/restore/checkpoint/start.go",
 		" && record.Offset >= committed\n", "\n", "./brokers/kafka", "TestRewind$"},
 	{"a message is claimed on a server whose checkpoints were not compared", "inbox/checkpoint_server.go",
 		"	if server != expected {\n", "	if server == \"\" {\n", "./brokers/kafka", "TestRewindAfterHiddenFailover"},

@@ -22,12 +22,12 @@ var lossMutants = []mutant{
 	{"an offset reset commits unsettled messages", "brokers/kafka/partition_reset.go",
 		"case !settled:", "case false:", "module test/interop/kfake", "ResetDoesNotCommit"},
 
-	{"a handler's events go to the first outbox that it has used", "internal/shared/txguard/guard_queue.go",
+	{"a handler's events go to the first outbox that it has used", "internal/handlertx/txguard/guard_queue.go",
 		"schema != e.pending.Schema", `e.pending.Schema == ""`, "./outbox", "HandlerWritesToTwoOutboxes"},
-	{"a batch commits without a lost queued statement", "internal/shared/txguard/guard.go",
-		"previous != nil && g.rollbackOnly == nil", "previous != nil", "./internal/shared/txguard", "LostQueuedStatement"},
-	{"nested savepoints share a name", "internal/shared/txguard/guard.go",
-		"	g.savepoints++\n", "", "./internal/shared/txguard", "OuterSavepoint"},
+	{"a batch commits without a lost queued statement", "internal/handlertx/txguard/guard.go",
+		"previous != nil && g.rollbackOnly == nil", "previous != nil", "./internal/handlertx/txguard", "LostQueuedStatement"},
+	{"nested savepoints share a name", "internal/handlertx/txguard/guard.go",
+		"	g.savepoints++\n", "", "./internal/handlertx/txguard", "OuterSavepoint"},
 
 	{"a slow call deletes another event with its number", "outbox/sql_shard.go",
 		" and id = sent.id", "", "./outbox", "SparesAnotherEventWithItsNumber"},

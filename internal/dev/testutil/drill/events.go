@@ -14,7 +14,7 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 	"github.com/ackafter/ackafter/outbox"
 )
 

@@ -3,8 +3,8 @@ package operatortest
 import (
 	"fmt"
 
-	"github.com/ackafter/ackafter/internal/link/origin"
-	"github.com/ackafter/ackafter/internal/shared/timeline"
+	"github.com/ackafter/ackafter/internal/tables/timeline"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 )
 
 // FanOut stores an operation that begins with an entry of the given kind and ID, whose key is "nightly". Each of

@@ -19,9 +19,9 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/kafkatest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
-	"github.com/ackafter/ackafter/internal/link/replay"
 	"github.com/ackafter/ackafter/internal/operator"
-	"github.com/ackafter/ackafter/internal/shared/checkpointtable"
+	"github.com/ackafter/ackafter/internal/restore/checkpointtable"
+	"github.com/ackafter/ackafter/internal/restore/replay"
 	"github.com/ackafter/ackafter/workers"
 )
 

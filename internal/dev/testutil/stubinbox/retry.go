@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/recovery"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 type (

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/link/recovery"
-	"github.com/ackafter/ackafter/internal/link/slowcall"
+	"github.com/ackafter/ackafter/internal/handlertx/slowcall"
+	"github.com/ackafter/ackafter/internal/retry/recovery"
 )
 
 type (
