@@ -26,6 +26,7 @@ func TestFlushThatPanicsIsAFailedAttempt(t *testing.T) {
 	e := &executor[panicking]{
 		inbox:    panickingInbox{},
 		classify: func(err error) error { return err },
+		pauses:   new(pauseSwitch),
 		handler:  HandlerFunc[panicking](func(context.Context, panicking, *Message) error { return nil }),
 	}
 	inv := &invocation{fresh: []*Message{{ID: "m1"}}}

@@ -3,6 +3,7 @@ package consumer_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -47,6 +48,56 @@ func TestManualPauseFromAHandler(t *testing.T) {
 		f.finish()
 		require.Equal(t, ids(msgs(5)), f.inbox.committed())
 	})
+}
+
+// An operator who is told that no handler runs may stop the database, so none may begin afterwards.
+//
+// Guarantee: C12.
+func TestNoHandlerBeginsAfterAPause(t *testing.T) {
+	requireWaitsForResume := func(t *testing.T, f *fixture) {
+		var runs atomic.Int32
+		f.cfg.Handler = handler(func(ctx context.Context, tx *Tx, m *message) error {
+			runs.Add(1)
+			return effect(ctx, tx, m)
+		})
+		f.start()
+		advance(time.Minute)
+		require.Equal(t, consumer.Paused, f.runner.Health().State)
+		require.Zero(t, runs.Load())
+		f.runner.Resume()
+		advance(5 * time.Second)
+		require.Len(t, f.inbox.committed(), 1)
+	}
+	t.Run("during the claim", func(t *testing.T) {
+		onBoth(t, func(t *testing.T, f *fixture) {
+			pause := sync.OnceFunc(func() { f.runner.Pause() })
+			f.inbox.failWith(func(at stage, _ *message) error {
+				if at == atClaim {
+					pause()
+				}
+				return nil
+			})
+			f.broker.Publish(msgs(1)...)
+			requireWaitsForResume(t, f)
+		})
+	})
+	t.Run("after a stored message was admitted", func(t *testing.T) {
+		onAside(t, func(t *testing.T, f *fixture, in *asideInbox) {
+			f.cfg.RateLimit = unlimited{onAllow: sync.OnceFunc(func() { f.runner.Pause() })}
+			storeDue(t, in, msgs(1)...)
+			requireWaitsForResume(t, f)
+		})
+	})
+}
+
+// unlimited is a RateLimiter that always has a token.
+type unlimited struct{ onAllow func() }
+
+func (unlimited) Wait(context.Context) error { return nil }
+
+func (u unlimited) Allow() bool {
+	u.onAllow()
+	return true
 }
 
 func TestManualPauseOutlastsAnOutage(t *testing.T) {

@@ -60,12 +60,15 @@ func TestMoveByLogicalReplicationLosesNothing(t *testing.T) {
 		require.NoError(t, err)
 		payouts := workers.Target{Subscriber: "payouts"}
 		require.NoError(t, control.Pause(ctx, payouts, "move"))
-		_, err = control.Wait(ctx, payouts) // as `ackafter pause` does
+		confirmed, err := control.Wait(ctx, payouts) // as `ackafter pause` does
 		require.NoError(t, err)
+		require.Len(t, confirmed, 1)
+		m.paused.Store(true)
 		require.NoError(t, bouncer.Console(ctx, "PAUSE"))
 		m.switchOver()
 		require.NoError(t, bouncer.Redirect(ctx, m.next.URL()))
 		require.NoError(t, bouncer.Console(ctx, "RESUME"))
+		m.paused.Store(false)
 		require.NoError(t, control.Resume(ctx, payouts, ""))
 		m.finish(service)
 	})
@@ -79,6 +82,7 @@ type move struct {
 	old, next *servers.PostgreSQL
 	scripts   []string // of the page
 	repaired  atomic.Bool
+	paused    atomic.Bool // the workers have confirmed a pause
 	requested atomic.Int32
 
 	mu   sync.Mutex
@@ -116,7 +120,7 @@ func newMove(t *testing.T) *move {
 func (m *move) open(url string) *ackafter.App {
 	app, err := ackafter.Open(m.t.Context(), ackafter.Config{
 		DatabaseURL: url, Keep: 30 * 24 * time.Hour, Timeline: true, SkipSignalHandling: true,
-		Logger: slog.New(slog.NewTextHandler(m.t.Output(), &slog.HandlerOptions{Level: slog.LevelError})),
+		Logger: slog.New(slog.NewTextHandler(m.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	require.NoError(m.t, err)
 	return app
@@ -177,6 +181,7 @@ func (m *move) produce(ctx context.Context, app *ackafter.App, enough <-chan str
 
 func (m *move) payOut(store *steps.Store) consumer.HandlerFunc[pgx.Tx] {
 	return func(ctx context.Context, tx pgx.Tx, command *consumer.Message) error {
+		assert.False(m.t, m.paused.Load(), "the handler of %s began during the pause", command.ID)
 		if command.ID == "fails" && !m.repaired.Load() {
 			return consumer.Permanent(errors.New("no such account"))
 		}
