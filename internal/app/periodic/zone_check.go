@@ -1,14 +1,20 @@
 package periodic
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 )
 
-// CheckClockChanges returns an error if the ticks of c were evenly spaced for the 13 months before now, except that
-// a change of the clocks removed or doubled one. Any other gap, such as a weekend or a holiday, lets c pass.
-func (c Calendar) CheckClockChanges(now time.Time) (fault error) {
+// CheckClockChanges returns an error if the ticks of c are evenly spaced or monthly, except that a change of the
+// clocks removes or doubles one. Any other gap, such as a weekend or a holiday, lets c pass.
+func (c Calendar) CheckClockChanges(now time.Time) error {
+	return cmp.Or(c.checkEvenTicks(now), c.checkMonthlyTicks(now))
+}
+
+// checkEvenTicks examines the 13 months before now.
+func (c Calendar) checkEvenTicks(now time.Time) (fault error) {
 	defer func() { _ = recover() }() // a table of holidays may lack the past
 
 	const shortestPeriod = 6 * time.Hour // a job that runs more often does not count its ticks
@@ -33,9 +39,9 @@ func (c Calendar) CheckClockChanges(now time.Time) (fault error) {
 			return nil
 		case isShift((gap - period).Abs()):
 		case isShift(gap):
-			fault = clockChangeError("doubled a tick", tick)
+			fault = clockChangeError("doubles a tick", tick)
 		case isShift(2*period - gap):
-			fault = clockChangeError("lost a tick", tick.Add(period))
+			fault = clockChangeError("loses a tick", tick.Add(period))
 		default:
 			return nil
 		}
@@ -43,6 +49,47 @@ func (c Calendar) CheckClockChanges(now time.Time) (fault error) {
 		previous = gap
 	}
 	return fault
+}
+
+// checkMonthlyTicks also examines the future, because a change of the clocks falls on a given date only about four times
+// in 28 years. It begins in the past, so that it calls only a calendar that has been monthly with a future time.
+func (c Calendar) checkMonthlyTicks(now time.Time) error {
+	defer func() { _ = recover() }() // a table of dates may end
+
+	const years, day = 28, 24 * time.Hour
+	tick, err := c.after(now.AddDate(0, -13, 0))
+	if err != nil {
+		return nil
+	}
+	var faults []error
+	for end := now.AddDate(years, 0, 0); tick.Before(end); {
+		next, err := c.after(tick)
+		if err != nil {
+			return nil
+		}
+		gap := next.Sub(tick)
+		days := gap.Round(day)
+		shifted := isShift((gap - days).Abs())
+		switch {
+		case gap != days && !shifted:
+			return nil
+		case days >= 28*day && days <= 31*day:
+		case shifted && days == 0:
+			faults = append(faults, clockChangeError("doubles a tick", tick))
+		case shifted && days >= 59*day && days <= 62*day:
+			faults = append(faults, clockChangeError("loses a tick", tick.AddDate(0, 1, 0)))
+		default:
+			return nil
+		}
+		if len(faults) == years { // an exception in every year is intended
+			return nil
+		}
+		tick = next
+	}
+	if len(faults) < 3 { // so is one that does not recur
+		return nil
+	}
+	return faults[0]
 }
 
 // usualGap returns the median of the three gaps after tick, or zero if c ends.
@@ -64,6 +111,6 @@ func (c Calendar) usualGap(tick time.Time) time.Duration {
 func isShift(d time.Duration) bool { return d == 30*time.Minute || d == time.Hour || d == 2*time.Hour }
 
 func clockChangeError(result string, at time.Time) error {
-	return fmt.Errorf("the calendar %s when the clocks changed at about %s: set Periodic.Location to its time zone, "+
+	return fmt.Errorf("the calendar %s when the clocks change at about %s: set Periodic.Location to its time zone, "+
 		"and take that zone out of the calendar: delete CRON_TZ, or use the Location of Next's argument", result, at.Format(time.RFC3339))
 }
