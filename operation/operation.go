@@ -8,8 +8,20 @@
 // `ackafter trace` and the web UI show an operation's timeline; see docs/operating.md.
 // All functions are safe for concurrent use.
 //
+// # The timeline
+//
 // The timeline stores up to 512 bytes of each ID, key, type and error, and no body. A dead letter's entry is
 // written after it is published, so a crash can lose it. Events that Debezium publishes have no entry.
+//
+// Immediate retries and rolled-back requests leave no entry. A search covers one schema, and returns the 20 most recent
+// operations. An operation of more than 200 entries, such as a nightly run, shows only the entries that match. Work with
+// another key, such as a customer's order, needs its own search. To see all, search for the operation's ID, or for the
+// request or message that began it. The output of --json always has all entries, in pages.
+//
+// The timeline's index keeps about 80 bytes of each expired entry, so have the owner of the tables run this every few
+// months:
+//
+//	reindex index concurrently ackafter.timeline_terms
 package operation
 
 import (

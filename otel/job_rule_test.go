@@ -15,7 +15,7 @@ import (
 
 func TestManualsRuleForAPeriodicJob(t *testing.T) {
 	t.Parallel()
-	block := regexp.MustCompile("```promql\n(.*periodic_last_success.*)\n").FindSubmatch(must(os.ReadFile("../docs/operating.md")))
+	block := regexp.MustCompile("```promql\n(.*periodic_last_success.*)\n").FindSubmatch(must(os.ReadFile("README.md")))
 	require.NotNil(t, block)
 	testRules(t, "testdata/job_rule.yml", "RULE", string(block[1]))
 }

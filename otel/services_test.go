@@ -87,7 +87,7 @@ func TestRulesAndPanelsGroupByService(t *testing.T) {
 
 func TestManualsRuleForTheLastSuccess(t *testing.T) {
 	t.Parallel()
-	block := regexp.MustCompile("```promql\n(.*last_success.*)\n").FindSubmatch(must(os.ReadFile("../docs/operating.md")))
+	block := regexp.MustCompile("```promql\n(.*last_success.*)\n").FindSubmatch(must(os.ReadFile("README.md")))
 	require.NotNil(t, block)
 	rule := func(job, subscriber string) string {
 		return strings.NewReplacer("shop", job, "billing", subscriber).Replace(string(block[1]))

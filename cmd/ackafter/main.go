@@ -14,6 +14,26 @@
 //
 // On large tables, status stops counting at a limit and shows a lower bound. It lists a stopped worker for an hour.
 // If the table workers has grown during a long transaction, vacuum full it, which delays no message.
+//
+// # Searching and restoring
+//
+// The CLI and the web UI display an error, a key or a line of a body with other quotes, spaces and escape sequences than
+// the stored text has. Their searches accept either form, and in the web UI, an action applies to the messages that the
+// search has found. Scripts must not select more than they name, so the CLI's changes, exports and --json match only the
+// stored text. A command that changes messages prints how many others match only as they are displayed. Select those by
+// their IDs, or pass their whole pattern as --signature.
+//
+// A restored message becomes the last of its key. To bring back several messages of a key in their earlier order, restore
+// them together, with a filter such as --key. A message that was restored and discarded again stays the last of its key.
+//
+// # Privileges
+//
+// A viewer that lacks some of its grants omits what it cannot read. A runner with the grants of --uses inbox stores the
+// statistics of duplicates only if you add those of "duplicates". A program that only writes events needs those of
+// "outbox-writer".
+//
+// On Kafka, check needs Describe and DescribeConfigs on the topic, and with --group also Describe on the group. On
+// RabbitMQ, it cannot see consumer_timeout in rabbitmq.conf, and assumes 30 minutes.
 package main
 
 import (
