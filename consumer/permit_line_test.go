@@ -2,7 +2,9 @@ package consumer_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -112,5 +114,35 @@ func TestRetriesShortenTheTurnsOfBacklogs(t *testing.T) {
 		}
 		t.Log("the retries took", time.Since(due))
 		require.LessOrEqual(t, time.Since(due), 7*time.Second)
+	})
+}
+
+// New messages need three of the ten transactions. With one turn for each retry, which is four times as long, they would get two.
+func TestSlowerRetriesLeaveTransactionsToOneStream(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.cfg.Workers = 10
+		f.cfg.MaxTransactions = 10
+		succeed := slow(50 * time.Millisecond)
+		f.cfg.Handler = handler(func(ctx context.Context, tx *Tx, m *message) error {
+			if !strings.HasPrefix(m.ID, "stored-") {
+				return succeed(ctx, tx, m)
+			}
+			time.Sleep(200 * time.Millisecond)
+			return errors.New("status 500")
+		})
+		for i := range 1000 {
+			f.inbox.store(consumer.Failure{Message: msg(fmt.Sprint("stored-", i)), Reason: consumer.ReasonFailed, Attempts: 3, RetryIn: time.Millisecond})
+		}
+		f.start()
+		advance(2 * time.Second)
+
+		for _, m := range msgs(600) {
+			f.broker.Publish(m)
+			advance(time.Second / 60)
+		}
+		lastSent := time.Now()
+		require.NoError(t, f.broker.Drained(t.Context()))
+		require.Less(t, time.Since(lastSent), time.Second)
 	})
 }
