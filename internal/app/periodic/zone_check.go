@@ -56,7 +56,7 @@ func (c Calendar) checkEvenTicks(now time.Time) (fault error) {
 func (c Calendar) checkMonthlyTicks(now time.Time) error {
 	defer func() { _ = recover() }() // a table of dates may end
 
-	const years, day = 28, 24 * time.Hour
+	const years = 28
 	tick, err := c.after(now.AddDate(0, -13, 0))
 	if err != nil {
 		return nil
@@ -67,19 +67,12 @@ func (c Calendar) checkMonthlyTicks(now time.Time) error {
 		if err != nil {
 			return nil
 		}
-		gap := next.Sub(tick)
-		days := gap.Round(day)
-		shifted := isShift((gap - days).Abs())
-		switch {
-		case gap != days && !shifted:
+		isMonthly, fault := checkMonth(tick, next)
+		if !isMonthly {
 			return nil
-		case days >= 28*day && days <= 31*day:
-		case shifted && days == 0:
-			faults = append(faults, clockChangeError("doubles a tick", tick))
-		case shifted && days >= 59*day && days <= 62*day:
-			faults = append(faults, clockChangeError("loses a tick", tick.AddDate(0, 1, 0)))
-		default:
-			return nil
+		}
+		if fault != nil {
+			faults = append(faults, fault)
 		}
 		if len(faults) == years { // an exception in every year is intended
 			return nil
@@ -90,6 +83,25 @@ func (c Calendar) checkMonthlyTicks(now time.Time) error {
 		return nil
 	}
 	return faults[0]
+}
+
+// checkMonth reports whether next can follow tick in a monthly calendar, and what a change of the clocks has done between them.
+func checkMonth(tick, next time.Time) (isMonthly bool, fault error) {
+	const day = 24 * time.Hour
+	gap := next.Sub(tick)
+	days := gap.Round(day)
+	shifted := isShift((gap - days).Abs())
+	switch {
+	case gap != days && !shifted:
+		return false, nil
+	case days >= 28*day && days <= 31*day:
+		return true, nil
+	case shifted && days == 0:
+		return true, clockChangeError("doubles a tick", tick)
+	case shifted && days >= 59*day && days <= 62*day:
+		return true, clockChangeError("loses a tick", tick.AddDate(0, 1, 0))
+	}
+	return false, nil
 }
 
 // usualGap returns the median of the three gaps after tick, or zero if c ends.
