@@ -1,6 +1,8 @@
 package main
 
 var jsonMutants = []mutant{
+	{"an untyped message is skipped although its body is unreadable", "consumer/mux.go",
+		`if typ == "" && len(m.Body) > 0 {`, "if false {", "./consumer", "NeverSkipsAnUntypedMessage"},
 	{"an unknown envelope is an empty value", "consumer/internal/jsonbody/wrapped.go",
 		"t.bestMatch(outer[name], maxLayers) > 0", "false", "./consumer/internal/jsonbody", "Envelopes"},
 	{"any nested object is taken for a payload", "consumer/internal/jsonbody/wrapped.go",
