@@ -18,7 +18,22 @@ var stripeEventMembers = fields{"id", "object", "type", "created", "livemode", "
 
 func isStripeEvent(o object) bool {
 	kind := string(o["object"])
-	return kind == stripeThinEvent || (kind == stripeEvent && members(o["data"])["object"] != nil)
+	return kind == stripeThinEvent || (kind == stripeEvent && members(members(o["data"])["object"]) != nil)
+}
+
+// isClerkEvent reports whether o has the marker of Stripe's events, but its object directly in "data".
+func isClerkEvent(o object) bool {
+	return string(o["object"]) == stripeEvent && hasAnyPrefix(members(o["data"])["object"], `"`)
+}
+
+// checkClerkEvent returns an error if the target describes the event's object. Unlike other envelopes, such an event has
+// no ID, so a target that asks for one means that of the object.
+func checkClerkEvent(event object, t *target) error {
+	missing := t.filledBy(event["data"]).without(t.filled)
+	if t.fields.has("data") || len(missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf(`it is an event as Clerk sends it, which has no %q itself: %s`, missing, envelopeHint("data"))
 }
 
 // checkStripeEvent returns an error if the target describes the event's object instead of the event.
