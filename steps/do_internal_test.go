@@ -26,3 +26,10 @@ func TestKeyAgesDuringALookup(t *testing.T) {
 		})
 	}
 }
+
+// Guarantee: S21.
+func TestResultHasALimit(t *testing.T) {
+	t.Parallel()
+	require.NoError(t, checkResultSize(500<<20))
+	require.ErrorContains(t, checkResultSize(500<<20+1), "the limit is 500 MiB")
+}
