@@ -149,7 +149,9 @@ func (k *Checker) retries(r sandbox.Record) (found []Finding) {
 			found = append(found, k.changedPath(c, sameKey[0]))
 		case len(sameKey) > 0:
 			for _, name := range k.differences(c, sameKey[0]) {
-				found = append(found, changedParameter(c, name, sameKey[0].Parameters[name]))
+				f := changedParameter(c, name, sameKey[0].Parameters[name])
+				f.Fails = c.InStep()
+				found = append(found, f)
 			}
 		case later.Has(func(retry provider.Call) bool { return retry.Key() == c.Key() }): // its requests have no fixed order
 		case len(newKey) > 0:
@@ -171,13 +173,14 @@ func changedKey(c, retry provider.Call) Finding {
 	}
 }
 
-// changedParameter only warns, because some providers expect a new timestamp or signature in each try.
+// changedParameter can be ignored, because some providers expect a new timestamp or signature in each try.
 func changedParameter(c provider.Call, name, inRetry string) Finding {
 	return Finding{
 		Problem: fmt.Sprintf("%s repeats its idempotency key with other parameters. In %s, %q changes:", c.Step, c.Label(), name) +
 			quote("first try: "+tables.Show(c.Parameters[name]), "retry:     "+tables.Show(inRetry)),
-		Remedy: "A provider such as Stripe rejects that, so one lost response blocks the work. Take each parameter from the\n" +
-			"message or request, and not from the clock, a serial number or a random value.",
+		Remedy: "A provider such as Stripe rejects that, so one lost response blocks the work. Another replays its first\n" +
+			"response, and the retry commits with a value that was never sent. Take each parameter from the message or request,\n" +
+			"and not from the clock, a serial number or a random value. Draw a random value in a step of its own, which stores it.",
 		Rule:    ruleTimeout,
 		Warning: warnChangingParameter.of(name),
 	}
@@ -186,6 +189,7 @@ func changedParameter(c provider.Call, name, inRetry string) Finding {
 // changedPath is certain for a message whose key is in the header, because providers can scope those keys by path.
 func (k *Checker) changedPath(c, retry provider.Call) Finding {
 	f := changedParameter(c, "path", retry.URL.Path)
+	f.Fails = c.InStep()
 	f.Warning = unlessCertain(!k.testsRequest() && c.Header.Get(provider.KeyHeader) != "", f.Warning)
 	return f
 }
