@@ -20,6 +20,7 @@ type deadLetterCase struct {
 	kind          string // the type of the dead-letter exchange; empty for the default exchange, "missing" if it is not declared
 	binding       string // of the dead-letter queue, or "none"
 	via           string // an exchange of the type fanout before that queue: "binding", "alternate" or "policy"
+	retry         string // where a queue with a TTL sends the messages; its name is RETRY
 	want          Level
 }
 
@@ -40,6 +41,10 @@ var deadLetterCases = map[string]deadLetterCase{
 	"missing queue":            {key: "nowhere", binding: "none", want: Problem},
 	"cycle":                    {key: "SELF", binding: "none", want: Problem},
 	"cycle without a key":      {binding: "none", want: Problem},
+	"retry queue":              {key: "RETRY", binding: "none", retry: "SINK", want: OK},
+	"retry queue, back":        {key: "RETRY", binding: "none", retry: "SELF", want: Problem},
+	"retry queue, to itself":   {key: "RETRY", binding: "none", retry: "RETRY", want: Problem},
+	"retry queue, dead end":    {key: "RETRY", binding: "none", retry: "nowhere", want: Problem},
 	"second exchange":          {key: "dead", kind: "direct", binding: "dead", via: "binding", want: OK},
 	"second exchange, unbound": {key: "dead", kind: "direct", binding: "none", via: "binding", want: Problem},
 	"alternate":                {source: "fanout", kind: "direct", via: "alternate", want: OK},
@@ -88,7 +93,7 @@ func compareDeadLetters(t *testing.T, d Deployment, api, amqpURL string) {
 // declare returns where a producer sends.
 func (c deadLetterCase) declare(t *testing.T, ch *amqp.Channel, api, name string) (exchange, key string) {
 	sink, dead, second := name+" sink", name+" dead", name+" second"
-	expand := strings.NewReplacer("SINK", sink, "SELF", name).Replace
+	expand := strings.NewReplacer("SINK", sink, "SELF", name, "RETRY", name+" retry").Replace
 	declareExchange := func(name, kind string, arguments amqp.Table) {
 		require.NoError(t, ch.ExchangeDeclare(name, kind, true, false, false, false, arguments))
 	}
@@ -106,6 +111,11 @@ func (c deadLetterCase) declare(t *testing.T, ch *amqp.Channel, api, name string
 	}
 	for queue, arguments := range map[string]amqp.Table{name: arguments, sink: nil} {
 		_, err := ch.QueueDeclare(queue, true, false, false, false, arguments)
+		require.NoError(t, err)
+	}
+	if c.retry != "" {
+		_, err := ch.QueueDeclare(expand("RETRY"), true, false, false, false,
+			amqp.Table{"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": expand(c.retry)})
 		require.NoError(t, err)
 	}
 	last := dead
