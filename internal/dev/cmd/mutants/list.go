@@ -28,6 +28,7 @@ var mutants = slices.Concat(
 	publisherMutants,
 	rabbitmqMutants,
 	recoveryMutants,
+	refusalMutants,
 	resultsMutants,
 	retentionMutants,
 	retriesMutants,
