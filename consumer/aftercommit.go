@@ -54,7 +54,7 @@ func (c *messageContext) anyMessage() *Message {
 	if c.m != nil {
 		return c.m
 	}
-	for _, m := range c.batch() {
+	for _, m := range c.batch.byID() {
 		return m
 	}
 	return new(Message)
