@@ -34,7 +34,7 @@ func cameFrom(r *http.Request) string {
 		page = "./"
 	}
 	query := from.Query()
-	for _, notice := range []string{"retried", "discarded", "restored", "canceled", "done", retriedAt, discardedSince, discardedBefore} {
+	for _, notice := range []string{"retried", "discarded", "restored", "canceled", "done", retriedAt, discardedSince, discardedBefore, leftParameter, busyParameter} {
 		query.Del(notice)
 	}
 	return strings.TrimSuffix(page+"?"+query.Encode(), "?")

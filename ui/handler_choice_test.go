@@ -23,7 +23,8 @@ func TestMismatchStaysMarked(t *testing.T) {
 			deliver(operatortest.Payment("m1", `{"cents": 5, "currency": "EUR"}`))
 			s.MustExec(t, "alter table %s.bookings add constraint closed check (cents > 5)")
 
-			s.post(303, "retry-all?reason=mismatch", "", "")
+			require.Contains(t, s.post(409, "retry-all?reason=mismatch", "", ""), "must be counted")
+			s.post(303, find(s.get(200, "retry-all?reason=mismatch"), `method="post" action="([^"]*)"`), "", "")
 			poll.Until(t, "the mismatch requires action again", func() bool {
 				return s.Int(t, "select count(*) from %s.failed_messages where reason = 'mismatch' and next_attempt_at is null") == 1
 			})
