@@ -52,7 +52,7 @@ func (c *invocation) printReport(r operator.Report, err error) error {
 	if r.Truncated && c.json { // a filter such as jq hides the field "truncated"
 		defer c.notef("Showing the first %d.", len(r.Rows))
 	}
-	return c.print(r, func(t *printer) { t.report(r) })
+	return c.print(r, func(t *printer) { t.report(r.ForDisplay()) })
 }
 
 func (t *printer) report(r operator.Report) {
