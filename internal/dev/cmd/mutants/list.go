@@ -20,6 +20,7 @@ var mutants = slices.Concat(
 	kafkaSharingMutants,
 	lossMutants,
 	neighborMutants,
+	onCallMutants,
 	operationsMutants,
 	outboxMutants,
 	periodMutants,
