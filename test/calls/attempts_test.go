@@ -172,8 +172,8 @@ func TestRenamedCallStopsBeforeItsSecondCharge(t *testing.T) {
 	r.start(func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
 		call := command.Call[int, struct{}]{Step: fmt.Sprint("charge-v", m.Attempt), Do: charge}
 		return call.Handler(r.steps).Handle(ctx, tx, m)
-	})
+	}, func(c *config) { c.RetryLater = []time.Duration{} })
 	r.source.Publish(&consumer.Message{ID: "a", Body: []byte("250")})
-require.Contains(t, f.awaitStop(), "set command.Call.Step to its old name")
+	require.Contains(t, f.awaitStop(), "set command.Call.Step to its old name")
 	require.EqualValues(t, 1, f.calls.Load())
 }
