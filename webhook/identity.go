@@ -7,6 +7,7 @@ import (
 	"net/url"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/tracing/origin"
 )
 
 // BodyID is a consumer.Config.MessageID for a provider whose events never have equal bodies. It gives a delivery
@@ -19,10 +20,12 @@ func BodyID(m *consumer.Message) (string, error) {
 	return Delivery{Tenant: m.Headers.Get(HeaderTenant)}.messageID(sha256.Sum256(m.Body)), nil
 }
 
-// identify returns the two parts of a delivery's receipt. Without an ID or Content, nothing distinguishes a resend from
+// identify returns the two parts of a delivery's receipt. Without an ID, Content or NoID, nothing distinguishes a resend from
 // another event. The ID is then empty, and the hash is random, so that the receipt only recognizes a retry of the same insert.
 func (d Delivery) identify(body []byte) (id string, hash [sha256.Size]byte) {
 	switch {
+	case d.NoID: // without the tenant, which cannot choose this ID
+		return origin.RandomID(), sha256.Sum256(body)
 	case d.Content != nil:
 		hash = sha256.Sum256(d.Content)
 	case d.ID != "":

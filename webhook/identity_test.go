@@ -110,3 +110,24 @@ func TestEventWithAReplyIsRefused(t *testing.T) {
 	require.Equal(t, "[accepted]", s.expect(http.StatusOK, nil, ""), "a handshake")
 	require.Zero(t, s.waiting())
 }
+
+func TestEachDeliveryWithNoIDIsANewMessage(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, pgtest.New(t), Config{Verifier: returning(func(body []byte) Delivery {
+		return map[string]Delivery{
+			"notice":  {NoID: true, Tenant: "a/b"},
+			"ID":      {NoID: true, ID: "1"},
+			"Content": {NoID: true, Content: body},
+			"Reply":   {NoID: true, Reply: []byte("[accepted]")},
+		}[string(body)]
+	})})
+	s.book(nil)
+	for _, contradiction := range []string{"ID", "Content", "Reply"} {
+		s.expect(http.StatusInternalServerError, nil, contradiction)
+	}
+	s.expect(http.StatusOK, nil, "notice")
+	s.expect(http.StatusOK, nil, "notice")
+	s.drained()
+	require.Equal(t, []string{"notice", "notice"}, s.booked())
+	require.Equal(t, 2, s.db.Int(t, `select count(*) from %s.processed_messages where message_id ~ '^ackafter-random-[A-Z2-7]{26}$'`))
+}

@@ -27,7 +27,7 @@ func withOrigin(ctx context.Context, t testing.TB, m *consumer.Message) context.
 	return origin.NewContext(ctx, o)
 }
 
-// namesInTests maps a nameKey to its name while the test runs. It is global because a testing.TB can hold
+// namesInTests maps a nameKey to its name, and a commandKey to its body, while the test runs. It is global because a testing.TB can hold
 // no value, and has nothing that distinguishes the repetitions of go test -count.
 var namesInTests sync.Map
 
