@@ -30,7 +30,7 @@ func lines(t *testing.T, db *pgtest.DB, sql string) []string {
 	return all
 }
 
-// Guarantee: C2.
+// Guarantee: Q2.
 func TestGoldenEvents(t *testing.T) {
 	t.Parallel()
 	app, db := open(t)
@@ -80,7 +80,7 @@ func TestGoldenEvents(t *testing.T) {
 	}, takeEvents(), "of a message")
 }
 
-// Guarantee: C2.
+// Guarantee: Q2.
 func TestGoldenSteps(t *testing.T) {
 	t.Parallel()
 	type invoice struct {

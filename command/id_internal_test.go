@@ -9,7 +9,7 @@ import (
 	"github.com/ackafter/ackafter/internal/tracing/origin"
 )
 
-// Guarantee: C2.
+// Guarantee: Q2.
 func TestGoldenIDsOfKeysWithALifetime(t *testing.T) {
 	t.Parallel()
 	charge := (&Queue{Name: "orders"}).Command("charge", NoKey[string])

@@ -7,8 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -48,7 +46,7 @@ func refundCommand(order string) outbox.Event {
 	return outbox.Event{Destination: "refunds", Topic: "refunds", Key: order, Body: []byte(order)}
 }
 
-// chargeHandler returns the first handler of docs/payments.md.
+// chargeHandler returns a hand-written handler for a reserved order, which releases its connection as docs/steps.md describes.
 func chargeHandler(store *steps.Store, provider charger) consumer.Handler[pgx.Tx] {
 	charge := func(ctx context.Context, tx pgx.Tx, p payment) error {
 		chargeID, err := steps.Do(ctx, store.FromContext(ctx), "charge", func(ctx context.Context, key string) (string, error) {
@@ -74,14 +72,12 @@ func chargeHandler(store *steps.Store, provider charger) consumer.Handler[pgx.Tx
 	return consumer.JSON(charge)
 }
 
-// guideSQL returns the statements with which the guide reserves and cancels an order.
-func guideSQL(t *testing.T) (reserve, cancel string) {
-	page, err := os.ReadFile("../../docs/payments.md")
-	require.NoError(t, err)
-	blocks := regexp.MustCompile("(?s)```sql(.*?)```").FindAllStringSubmatch(string(page), 2)
-	require.Len(t, blocks, 2)
-	return blocks[0][1], blocks[1][1]
-}
+// A request reserves an order before it writes the command. A cancellation sends the refund only if the order is paid.
+const (
+	reserveSQL = `update orders set status = 'charging' where id = $1 and status = 'open' returning cents`
+	cancelSQL  = `update orders set canceled = true, status = case status when 'open' then 'canceled' else status end
+		where id = $1 and not canceled returning status`
+)
 
 // cards declines the card "empty", and counts the charges of each order. It calls during for each.
 type cards struct {
@@ -105,7 +101,6 @@ func (c *cards) Charge(_ context.Context, _ string, p payment) (string, error) {
 func TestGuideRefundsEachCanceledChargeOnce(t *testing.T) {
 	t.Parallel()
 	const orders = 60
-	reserveSQL, cancelSQL := guideSQL(t)
 	db := pgtest.New(t)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/command"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
@@ -23,6 +24,11 @@ import (
 
 type invoice struct{ Tenant, Day string }
 
+var (
+	invoicing = &command.Queue{Name: "invoicing"}
+	bill      = invoicing.Command("invoice", func(i invoice) string { return i.Tenant })
+)
+
 func startInvoices(ctx context.Context, tx pgx.Tx, tick ackafter.Tick) error {
 	rows, _ := tx.Query(ctx, `select id from tenants where created_at <= $1`, tick.At)
 	tenants, err := pgx.CollectRows(rows, pgx.RowTo[string])
@@ -30,14 +36,15 @@ func startInvoices(ctx context.Context, tx pgx.Tx, tick ackafter.Tick) error {
 		return err
 	}
 	day := tick.At.Format(time.DateOnly) // not time.Now, because a tick can run late
-	var commands []outbox.Event
 	for _, tenant := range tenants {
-		body, _ := json.Marshal(invoice{tenant, day}) // strings always marshal
-		id := "invoice-" + tenant + "-" + day
-		commands = append(commands, outbox.Event{ID: id, Destination: "invoicing", Topic: "invoicing", Key: tenant, Body: body})
+		if err := bill.WithID(tenant+"-"+day).Send(ctx, tx, invoice{tenant, day}); err != nil {
+			return err
+		}
 	}
-	return outbox.Write(ctx, tx, commands...) // for a consumer of app.Local("invoicing")
+	return nil
 }
+
+var remind = invoicing.Command("remind", func(i invoice) string { return i.Tenant })
 
 func TestJobTestsHaveTheHandlerOfTheGuide(t *testing.T) {
 	t.Parallel()
@@ -62,18 +69,14 @@ func registerInvoices(app *ackafter.App) {
 	app.Every(ackafter.Periodic{
 		Name: "invoices", Consumer: "billing-jobs", Interval: 24 * time.Hour, CatchUp: 7 * 24 * time.Hour, Handler: consumer.JSON(startInvoices),
 	})
-	app.Consume(ackafter.Consumer{Name: "invoicing", Source: app.Local("invoicing"), Handler: consumer.JSON(
-		func(ctx context.Context, tx pgx.Tx, i invoice) error {
-			return outbox.Write(ctx, tx, outbox.Event{
-				ID: "remind-" + i.Tenant + "-" + i.Day, Destination: "timers", Topic: "timers", Key: i.Tenant,
-				Body: consumer.MessageFrom(ctx).Body, NotBefore: time.Now().Add(72 * time.Hour),
-			})
-		})})
-	app.Consume(ackafter.Consumer{Name: "timers", Source: app.Local("timers"), Handler: consumer.JSON(
-		func(ctx context.Context, tx pgx.Tx, i invoice) error {
+	app.Handle(invoicing,
+		bill.Handle(func(ctx context.Context, tx pgx.Tx, i invoice) error {
+			return remind.WithID(i.Tenant+"-"+i.Day).At(time.Now().Add(72*time.Hour)).Send(ctx, tx, i)
+		}),
+		remind.Handle(func(ctx context.Context, tx pgx.Tx, i invoice) error {
 			_, err := tx.Exec(ctx, `insert into reminders values ($1, $2)`, i.Tenant, i.Day)
 			return err
-		})})
+		}))
 }
 
 func TestTickAndTimerAsInTheManual(t *testing.T) {
@@ -108,7 +111,7 @@ func TestTickAndTimerAsInTheManual(t *testing.T) {
 		assert.True(t, found, "the invoice has a timer")
 		return err
 	}))
-	consumertest.Inbox{DB: app.Pool(), Schema: schema, Subscriber: "timers"}.RequireProcessed(t, "remind-acme-2026-01-13")
+	consumertest.Inbox{DB: app.Pool(), Schema: schema, Subscriber: "invoicing"}.RequireProcessed(t, "remind-acme-2026-01-13")
 
 	var reminded []string
 	require.NoError(t, app.Pool().QueryRow(ctx, `select array_agg(tenant || ' ' || day) from reminders`).Scan(&reminded))

@@ -62,17 +62,20 @@ func TestTutorial(t *testing.T) {
 	require.Regexp(t, `receipts\s+2\s`, run(showOutbox).wait())
 }
 
-// finalTutorialProgram applies the edits of the last two steps to the tutorial's program.
+// finalTutorialProgram applies the edits of the last three steps to the tutorial's program.
 func finalTutorialProgram(t *testing.T) string {
 	page, err := os.ReadFile(filepath.Join(root, "docs/tutorial.md"))
 	require.NoError(t, err)
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	require.Len(t, blocks, 3)
+	require.Len(t, blocks, 6)
 	program, source, publisher := blocks[0][1], blocks[1][1], blocks[2][1]
+	declaration, send, handler := blocks[3][1], blocks[4][1], blocks[5][1]
 	for old, replacement := range map[string]string{
-		`brokers/memory"`:                     `brokers/rabbitmq"`,
+		`brokers/memory"`:                     `brokers/rabbitmq"; "github.com/ackafter/ackafter/command"`,
+		`func book`:                           declaration + "func book",
+		`// The receipt commits`:              send + "// The receipt commits",
 		`(?s)source := memory.New.*?\n\t\)\n`: source,
-		`if err := app.Run`:                   publisher + "if err := app.Run",
+		`if err := app.Run`:                   publisher + handler + "if err := app.Run",
 	} {
 		require.Regexp(t, old, program)
 		program = regexp.MustCompile(old).ReplaceAllLiteralString(program, replacement)
@@ -99,7 +102,8 @@ func TestTutorialWithABroker(t *testing.T) {
 	worker.interruptOnce(func() bool {
 		published, err := ch.QueueDeclarePassive(receipts, true, false, false, false, nil)
 		require.NoError(t, err)
-		return published.Messages > 0 && db.Int(t, "select count(*) from ackafter.retention where keep = '720 hours'") > 0
+		return published.Messages > 0 && strings.Contains(worker.Output(), "thank you, alice") &&
+			db.Int(t, "select count(*) from ackafter.retention where keep = '720 hours'") > 0
 	})
 	worker.wait()
 	require.Equal(t, 50, db.Int(t, "select balance from public.accounts"))

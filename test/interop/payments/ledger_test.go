@@ -47,7 +47,7 @@ func TestLedgerRunsThePrintedBlock(t *testing.T) {
 		require.NoError(t, err)
 		return strings.Join(strings.Fields(string(text)), " ")
 	}
-	block := regexp.MustCompile("checks the order itself.*?```go(.*?)```").FindStringSubmatch(read("../../../docs/payments.md"))
+	block := regexp.MustCompile("checks the order itself.*?```go(.*?)```").FindStringSubmatch(read("../../../docs/steps.md"))
 	require.NotNil(t, block)
 	require.Contains(t, read("guide_test.go"), "func newHandler(app *ackafter.App, provider charger) handler {"+block[1]+"return charge }")
 }

@@ -23,7 +23,7 @@ type payment struct {
 	Cents int
 }
 
-// chargeHandler returns the handler of docs/payments.md that checks the order. In production, store is app.Steps().
+// chargeHandler returns the handler of docs/steps.md that checks the order. In production, store is app.Steps().
 func chargeHandler(store *steps.Store, provider providerClient) consumer.Handler[pgx.Tx] {
 	charge := func(ctx context.Context, tx pgx.Tx, p payment) error {
 		var status string

@@ -2,11 +2,15 @@
 package blocks
 
 import (
+	"context"
 	"log"
 	"os"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
+	"github.com/ackafter/ackafter/command"
 	"github.com/ackafter/ackafter/consumer"
 )
 
@@ -21,4 +25,22 @@ func _(app *ackafter.App) {
 		log.Fatal(err)
 	}
 	app.Publish(publisher)
+}
+
+type payment struct{ Account string }
+
+var (
+	mails = &command.Queue{Name: "mails"}
+	thank = mails.Command("thank", func(p payment) string { return p.Account })
+)
+
+func _(ctx context.Context, app *ackafter.App, tx pgx.Tx, p payment) error {
+	if err := thank.Send(ctx, tx, p); err != nil {
+		return err
+	}
+	app.Handle(mails, thank.Notify(func(_ context.Context, key string, p payment) error {
+		log.Printf("thank you, %s; idempotency key %s", p.Account, key)
+		return nil
+	}))
+	return nil
 }
