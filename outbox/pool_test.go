@@ -47,14 +47,20 @@ func TestReadOnlyConnectionsAreReplaced(t *testing.T) {
 	s.write(lane("t", "0")...)
 	standby := start(servers.PostgreSQLConfig{Primary: primary.Host + ":" + strconv.Itoa(int(primary.Port))})
 	var writable atomic.Bool
-	d := s.dispatch(outbox.Config{Pool: s.poolWith(func(c *pgxpool.Config) {
+	pool := s.poolWith(func(c *pgxpool.Config) {
 		c.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
 			if !writable.Load() {
 				c.Port, c.Fallbacks = standby.Port, nil
 			}
 			return nil
 		}
-	})})
+	})
+	d := s.dispatcher(outbox.Config{Pool: pool})
+	writable.Store(true) // without its outlet, the dispatcher would not start
+	require.NoError(t, d.Claim(t.Context()))
+	writable.Store(false)
+	pool.Reset()
+	s.run(d)
 	s.await("a pause", func() bool {
 		require.Equal(t, 1, s.Int(t, "select count(*) from %s.outbox"), "published from a read-only server")
 		return d.Health().State == consumer.Paused

@@ -43,7 +43,7 @@ func ClaimOutlet(ctx context.Context, pool *pgxpool.Pool, schema string, b heart
 		// One round trip, so that a frozen process cannot keep the lock. Unlike pgtx.InBatch, it shares the
 		// text arguments of a heartbeat, which is sent with pgconn.
 		var batch pgconn.Batch
-		batch.ExecParams(pgtx.Begin, nil, nil, nil, nil)
+		batch.ExecParams(pgtx.BeginWrite, nil, nil, nil, nil)
 		batch.ExecParams("set local synchronous_commit = off", nil, nil, nil, nil) // like any heartbeat
 		batch.ExecParams(lockOutletSQL, texts(fmt.Sprintf("ackafter outlet %q %q", schema, subscriber)), nil, nil, nil)
 		batch.ExecParams(pgtext.InSchema(schema, claimSQL), reportArgs(b), nil, nil, nil)
