@@ -56,6 +56,10 @@ func TestEmbeddedTypeCannotHideFields(t *testing.T) {
 		refusesHidden(o, "unexported", stamped{stamp{now}, true})
 		refusesHidden(o, "nested", []struct{ Receipt receipt }{{receipt{now, 250}}})
 		o.NoError(returns(o, "only a time", stamp{now}))
+		o.NoError(returns(o, "a zone", struct {
+			time.Time
+			Zone *time.Location
+		}{now, time.UTC}))
 		o.NoError(o.do(charges, steps.Input(struct{ *big.Int }{big.NewInt(250)})))
 	})
 }
