@@ -26,7 +26,7 @@ func cameFrom(r *http.Request) string {
 		return ""
 	}
 	_, page := path.Split(from.Path)
-	lists := []string{"", "messages", "discarded", "overview", "workers", "outbox", "requests", "history", "trace", "message"}
+	lists := []string{"", "messages", "discarded", "overview", "recovery", "workers", "outbox", "requests", "history", "trace", "message"}
 	if !slices.Contains(lists, page) || page == routeOf(r) {
 		return ""
 	}

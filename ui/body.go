@@ -68,7 +68,7 @@ func newDraft(body []byte) *draft {
 func parseDraft(old []byte, typed string) ([]byte, error) {
 	switch d := newDraft(old); {
 	case d == nil:
-		return nil, fmt.Errorf("the web UI edits bodies of up to %s bytes: use ackafter failures edit", status.Number(maxBodyBytes))
+		return nil, fmt.Errorf("the web UI edits bodies of up to %s bytes: use `ackafter failures edit ID --file FILE`", status.Number(maxBodyBytes))
 	case old == nil && typed == "":
 		return nil, nil
 	case d.Base64:

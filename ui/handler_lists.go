@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -102,20 +103,22 @@ func (h *Handler) causes(ctx context.Context, f failures.Filter, groups []failur
 		return nil, err
 	}
 	causes := make([]cause, len(found))
+	var withoutID []failures.Match
 	for i, c := range found {
 		causes[i] = cause{Cause: c, Error: operator.Pattern(c.Signature)}
-		if !recovery.MentionsNoID(c.Signature) {
-			continue
-		}
-		example, err := h.store.List(ctx, failures.Filter{Subscriber: c.Subscriber, IDs: []string{c.Example}}, failures.ListOptions{Limit: 1})
-		if err != nil {
-			return nil, err
-		}
-		if len(example.Messages) == 1 { // unless it has just been retried
-			causes[i].Error = example.Messages[0].Error
+		if recovery.MentionsNoID(c.Signature) {
+			withoutID = append(withoutID, failures.Match{Subscriber: c.Subscriber, ID: c.Example})
 		}
 	}
-	return causes, nil
+	if withoutID == nil {
+		return causes, nil
+	}
+	examples, err := h.store.List(ctx, failures.Filter{Messages: withoutID}, failures.ListOptions{Limit: len(withoutID)})
+	for _, m := range examples.Messages { // one that has just been retried is missing
+		i := slices.IndexFunc(causes, func(c cause) bool { return c.Subscriber == m.Subscriber && c.Example == m.ID })
+		causes[i].Error = m.Error
+	}
+	return causes, err
 }
 
 // messageList is a page of messages, with the key and the start of the body of each.

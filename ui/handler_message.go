@@ -9,11 +9,9 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
@@ -68,19 +66,14 @@ type messageView struct {
 	Copies         []operator.Copy
 	CopyWarning    string
 	Draft          *draft
+	Editing        bool // the form for Draft is open, with Note
+	Note           string
 	StepsWarning   string
 	OpenSteps      []operator.OpenStep
 	Uncertain      bool // only the resolution of an open step lets the message continue
 	Resolved       bool // the message has stopped at an uncertain step, and none of its steps is open now
 	Place          operator.Place
 	Outcome        *outcome // nil unless the page follows a retry
-}
-
-// stepWasResolved reports whether a message that is set aside has stopped at an uncertain step that is no longer
-// open. Its stored error is then out of date, and the usual advice to edit the body could book a wrong amount.
-func stepWasResolved(r failures.Record) bool {
-	stoppedAtStep := r.Message.Reason == consumer.ReasonPermanent && steprow.ParseStop(r.Message.Error).Uncertain
-	return stoppedAtStep && len(r.Steps) > 0 && len(operator.OpenStepsOf(r)) == 0
 }
 
 func (h *Handler) lookup(r *http.Request) (failures.Record, error) {
@@ -116,7 +109,7 @@ func (h *Handler) viewOf(ctx context.Context, record failures.Record) (data mess
 	data.CopyWarning = operator.CopyWarning(data.Copies)
 	data.OpenSteps = operator.UnsettledStepsOf(record)
 	data.Uncertain = len(operator.OpenStepsOf(record)) > 0 && record.Message.ForGood()
-	data.Resolved = stepWasResolved(record)
+	data.Resolved = operator.StepWasResolved(record)
 	data.Place, err = operator.PlaceOf(ctx, h.pool, h.cfg.Schema, record.Message)
 	return data, err
 }
@@ -185,6 +178,8 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request) error {
 		return failures.ErrChanged
 	case !pgtext.Valid(note), action == "discard" && note == "":
 		return badRequest(errors.New("enter a reason as plain text for the history"))
+	case action == resumeEdit:
+		return h.resumeEdit(w, r, note)
 	case action == "retry":
 		err = h.retry(r, store, m)
 	case action == "discard":
@@ -228,10 +223,36 @@ func confirmCopy(r *http.Request, warning string) error {
 	return &httpError{http.StatusConflict, "A copy has taken effect", warning + "\n\n" + unchanged + " Go back, and review the copy."}
 }
 
+// resumeEdit is the action of the button that leads from an invalidDraftError back to the form.
+const resumeEdit = "resume-edit"
+
+// invalidDraftError means that the operator can correct the submitted body.
+type invalidDraftError struct{ *httpError }
+
+func (e invalidDraftError) Unwrap() error { return e.httpError }
+
+// resumeEdit shows a message with the body and the note that were rejected. It changes nothing.
+func (h *Handler) resumeEdit(w http.ResponseWriter, r *http.Request, note string) error {
+	record, err := h.lookup(r)
+	if err != nil {
+		return err
+	}
+	data, err := h.viewOf(r.Context(), record)
+	if err != nil {
+		return err
+	}
+	if data.Draft != nil {
+		data.Draft.Text = r.PostForm.Get("body")
+		data.Editing = true
+		data.Note = note
+	}
+	return h.render(w, r, page{Template: "message", Title: record.ID, Data: &data})
+}
+
 func (h *Handler) edit(r *http.Request, store *failures.Store, m *failures.Message, note string) error {
 	body, err := parseDraft(m.Body, r.PostForm.Get("body"))
 	if err != nil {
-		return badRequest(err)
+		return invalidDraftError{badRequest(err)}
 	}
 	if err := h.confirmSteps(r, operator.Only(m)); err != nil {
 		return err

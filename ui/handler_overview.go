@@ -115,6 +115,8 @@ func levelOf(s *status.Status) level {
 	switch {
 	case s == nil:
 		return level{"Unknown", "warning"}
+	case s.OK && s.Recovery != nil:
+		return level{"Recovery", "warning"}
 	case s.OK:
 		return level{"OK", "ok"}
 	case s.Findings[0].Level == status.Critical:

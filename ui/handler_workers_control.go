@@ -24,6 +24,7 @@ const maxPauseTextBytes = 1000
 // controlView is the data of the form that pauses, resumes or retires a subscriber.
 type controlView struct {
 	*status.Subscriber
+	Timers status.Count // that wait for it
 	Topic  string
 	Own    *heartbeat.Pause  // the pause of Topic, or of the whole subscriber; nil if there is none
 	Others []heartbeat.Pause // the form leaves these unchanged
@@ -32,11 +33,11 @@ type controlView struct {
 // controlForm shows one of those forms. It has its own page, which does not refresh.
 func (h *Handler) controlForm(template, title string) handlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		sub, err := h.findSubscriber(r)
+		s, sub, err := h.findSubscriber(r)
 		if err != nil {
 			return err
 		}
-		view := controlView{Subscriber: sub, Topic: r.URL.Query().Get("topic")}
+		view := controlView{Subscriber: sub, Timers: s.TimersOf(sub), Topic: r.URL.Query().Get("topic")}
 		for _, p := range sub.Pauses {
 			if p.Topic == view.Topic {
 				view.Own = &p
@@ -48,16 +49,16 @@ func (h *Handler) controlForm(template, title string) handlerFunc {
 	}
 }
 
-func (h *Handler) findSubscriber(r *http.Request) (*status.Subscriber, error) {
+func (h *Handler) findSubscriber(r *http.Request) (*status.Status, *status.Subscriber, error) {
 	s, err := status.Read(r.Context(), h.pool, h.cfg.Schema)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	sub := s.Find(r.URL.Query().Get("subscriber"))
 	if sub == nil {
-		return nil, unknownSubscriber()
+		return nil, nil, unknownSubscriber()
 	}
-	return sub, nil
+	return s, sub, nil
 }
 
 func (h *Handler) pauseChange(r *http.Request, topic string) (operator.PauseChange, error) {
@@ -80,7 +81,7 @@ func (h *Handler) addPause(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	sub, err := h.findSubscriber(r)
+	_, sub, err := h.findSubscriber(r)
 	switch {
 	case err != nil:
 		return err

@@ -79,10 +79,11 @@ func (w retryWatch) refreshInterval(outcomes ...outcome) time.Duration {
 
 // wasDiscarded also recognizes a message whose discarded copy has expired.
 func wasDiscarded(r failures.Record) bool {
-	if r.Message != nil || len(r.Actions) == 0 {
+	i := slices.IndexFunc(r.Actions, func(a failures.Action) bool { return a.ID != "" || a.Kind == "retry all" }) // not that of a step
+	if r.Message != nil || i < 0 {
 		return r.State == failures.StateDiscarded
 	}
-	latest := r.Actions[0]
+	latest := r.Actions[i]
 	return latest.Kind == "discard" && !latest.At.Before(r.FirstSeen)
 }
 

@@ -1,6 +1,10 @@
 package ui
 
-import "regexp"
+import (
+	"regexp"
+
+	"github.com/ackafter/ackafter/internal/operator"
+)
 
 // The library's texts put commands between backticks, for terminals. The UI shows them as code.
 var (
@@ -22,6 +26,16 @@ func ownText(text string) []span { return splitCode(text, anyCode) }
 
 // mixedText splits a text that may quote a user's error or note, whose backticks must stay.
 func mixedText(text string) []span { return splitCode(text, knownCode) }
+
+// completeCommands adds the flags of line to the commands among spans.
+func completeCommands(spans []span, line operator.CommandLine) []span {
+	for i, s := range spans {
+		if s.Code {
+			spans[i].Text = line.Command(s.Text)
+		}
+	}
+	return spans
+}
 
 // splitCode splits text at the first group of code, and drops the backticks around that group.
 func splitCode(text string, code *regexp.Regexp) []span {

@@ -127,7 +127,7 @@ func showMessage(ctx context.Context, c *invocation) error {
 				place = placeOf(ctx, c, r.Message)
 			}
 			printRecord(t, r, place)
-			printResolutions(t, r, c.schema)
+			printResolutions(t, r)
 		}
 	})
 }
@@ -170,7 +170,11 @@ func isTerminal(w io.Writer) bool {
 func printRecord(t *printer, r failures.Record, place operator.Place) {
 	if r.State == failures.StateSetAside {
 		t.linef("%s: set aside, %s", r.ID, operator.Next(r.Message.Summary))
-		t.row(operator.AdviceFor(r.Message.Summary))
+		advice := operator.AdviceFor(r.Message.Summary)
+		if operator.StepWasResolved(r) {
+			advice = operator.ResolvedAdvice
+		}
+		t.advise(advice)
 		if warning := operator.RetryWarning(r.ID); warning != "" {
 			t.row(warning)
 		}
@@ -227,14 +231,14 @@ func printPast(t *printer, r failures.Record) {
 }
 
 // printResolutions prints the commands that settle the steps of a message that requires action.
-func printResolutions(t *printer, r failures.Record, schema string) {
+func printResolutions(t *printer, r failures.Record) {
 	if r.State != failures.StateSetAside || !r.Message.ForGood() {
 		return
 	}
 	for _, step := range operator.UnsettledStepsOf(r) {
 		t.section("Settling the step "+step.Name, "")
-		for _, resolution := range step.Resolutions(schema) {
-			t.linef("  %s:", resolution.Condition)
+		for _, resolution := range step.Resolutions(t.line) {
+			t.advise("  " + resolution.Condition + ":")
 			t.linef("    %s", resolution.Command)
 		}
 	}

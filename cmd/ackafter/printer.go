@@ -10,7 +10,10 @@ import (
 )
 
 // printer writes aligned text for a terminal and escapes control characters.
-type printer struct{ columns *tabwriter.Writer }
+type printer struct {
+	columns *tabwriter.Writer
+	line    operator.CommandLine
+}
 
 // row writes cells, aligned with the adjacent rows.
 func (t *printer) row(cells ...any) {
@@ -22,6 +25,15 @@ func (t *printer) row(cells ...any) {
 }
 
 func (t *printer) linef(format string, args ...any) { t.row(fmt.Sprintf(format, args...)) }
+
+// advise is row for the CLI's own text, whose commands it completes. A user's text must stay as it is.
+func (t *printer) advise(cells ...string) {
+	completed := make([]any, len(cells))
+	for i, cell := range cells {
+		completed[i] = t.line.Text(cell)
+	}
+	t.row(completed...)
+}
 
 // section writes a title and indents content, so that it cannot be mistaken for the CLI's own output.
 func (t *printer) section(title, content string) {
@@ -35,7 +47,7 @@ func (t *printer) section(title, content string) {
 // table writes a header and one row per item, or the text none if there are no items.
 func table[T any](t *printer, items []T, none string, titles []any, cells func(T) []any) {
 	if len(items) == 0 {
-		t.row(none)
+		t.advise(none)
 		return
 	}
 	t.row(titles...)
@@ -71,6 +83,6 @@ func (t *printer) report(r operator.Report) {
 	}
 	if len(r.Rows) > 0 {
 		t.row()
-		t.row(r.Advice)
+		t.advise(r.Advice)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/ackafter/ackafter/internal/operator"
@@ -53,7 +52,7 @@ func undoOrphans(ctx context.Context, c *invocation, minAge time.Duration) error
 		if !errors.Is(err, errDue) {
 			return err
 		}
-		return recordAction(ctx, c, "undo", fmt.Sprintf("step %q of %q in scope %q: compensation due", o.Step, o.ScopeID, o.ScopeName))
+		return recordAction(ctx, c, "undo", stepNote(operator.StepID{Scope: o.ScopeName, ID: o.ScopeID, Step: o.Step}, "compensation due"))
 	})
 	r := operator.Report{
 		Title: "Canceled calls",

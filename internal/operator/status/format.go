@@ -5,8 +5,10 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/ackafter/ackafter/internal/util/plaintext"
 	"github.com/ackafter/ackafter/retention"
 )
 
@@ -95,6 +97,8 @@ func (s *Subscriber) State() string {
 		return "paused"
 	case s.Level == Warning:
 		return string(Warning)
+	case s.isHeld:
+		return "held"
 	case s.Retired:
 		return "retired"
 	case s.Unknown():
@@ -153,21 +157,36 @@ func (s *Status) Age(t time.Time) string {
 func (s *Status) Headline() string {
 	var n int64
 	for _, f := range s.Findings {
-		if f.NeedsAttention() {
+		if f.NeedsAttention() && !f.IsOfRecovery() {
 			n++
 		}
 	}
-	if n == 0 {
-		return "Nothing needs attention"
+	problems := counted(Count{N: n}, "problem needs", "problems need") + " attention"
+	switch {
+	case s.Recovery != nil && n > 0:
+		return "A recovery is open, and " + problems
+	case s.Recovery != nil:
+		return "A recovery is open"
+	case n > 0:
+		return problems
 	}
-	return counted(Count{N: n}, "problem needs", "problems need") + " attention"
+	return "Nothing needs attention"
+}
+
+// TimersText says how many timers wait, or returns "".
+func TimersText(timers Count) string {
+	if timers.N == 0 {
+		return ""
+	}
+	return counted(timers, "timer still waits", "timers still wait") + ", and no worker is left to run them. " +
+		"`ackafter outbox scheduled` and `ackafter outbox waiting` list them."
 }
 
 // RetentionText describes the retention period and the last cleanup.
 func (s *Status) RetentionText() string {
 	r := s.Retention
 	if r.KeepSeconds == 0 {
-		return "deduplication records are never deleted; `ackafter retention run --keep` gives them a period"
+		return "deduplication records are never deleted; `ackafter retention run --keep PERIOD` gives them a period"
 	}
 	if !r.expires() {
 		return "deduplication records are never deleted"
@@ -181,6 +200,14 @@ func (s *Status) RetentionText() string {
 
 func (r Retention) expires() bool {
 	return r.KeepSeconds > 0 && r.KeepSeconds < retention.Forever.Seconds()
+}
+
+// operand quotes the last argument of a command.
+func operand(name string) string {
+	if strings.HasPrefix(name, "-") {
+		return "-- " + plaintext.ShellWord(name)
+	}
+	return plaintext.ShellWord(name)
 }
 
 // counted returns c followed by the words that agree with it.

@@ -16,11 +16,23 @@ func latestError(workers ...Worker) string {
 	if i < 0 {
 		return ""
 	}
-	limit := 200
-	if workers[i].missedID() {
-		limit = 600 // the error ends with the message's headers, which show the remedy
+	return "; the latest error: " + shortError(workers[i].LastError)
+}
+
+// mainError is latestError for an incident. It prefers the largest group of the stored messages.
+func (s *Subscriber) mainError() string {
+	common := s.commonError
+	if common.messages < 2 {
+		return latestError(s.Workers...)
 	}
-	return "; the latest error: " + plaintext.Short(workers[i].LastError, limit)
+	return "; the most frequent error: " + shortError(common.text)
+}
+
+func shortError(text string) string {
+	if recovery.IsNoID(text) {
+		return plaintext.Short(text, 600) // the error ends with the message's headers, which show the remedy
+	}
+	return plaintext.Short(text, 200)
 }
 
 // missedID reports whether the latest failure of w was a message without an ID.
@@ -68,7 +80,7 @@ func (j *subscriberJudge) failureRatio() {
 	}
 	all := j.items(Count{N: j.RecentFailed + j.RecentHandled}, "failed", "failed")
 	text := fmt.Sprintf("%s of the last %s (%s)", Number(j.RecentFailed), all, percent(j.FailureRatio))
-	j.add(Critical, FailureRatio, text+latestError(j.Workers...), j.failureAdvice())
+	j.add(Critical, FailureRatio, text+j.mainError(), j.failureAdvice())
 }
 
 // stuckMessage is critical if nothing has succeeded since the message began to hold up its stream.
@@ -133,9 +145,21 @@ func (j *subscriberJudge) setAside() {
 		if s.Blocked.N >= minFailures && s.Postponed.N == 0 {
 			level = Warning
 		}
-		j.add(level, Retrying, j.items(s.Blocked, "was", "were")+" blocked by an earlier one with the same key, and will be processed in order",
-			"Running workers need no help with that: the number falls once the earlier message has succeeded.")
+		j.add(level, Retrying, j.items(s.Blocked, "was", "were")+" blocked by an earlier one with the same key, and will be processed in order", j.blockedAdvice())
 	}
+}
+
+// blockedAdvice is for messages that no failed one blocks any more.
+func (j *subscriberJudge) blockedAdvice() string {
+	switch {
+	case j.Paused():
+		return "They wait for the end of the pause."
+	case len(j.Pauses) > 0:
+		return "Those of a paused topic wait for the end of its pause."
+	case j.hasEnded():
+		return fmt.Sprintf("They wait until a %s runs.", j.words.worker)
+	}
+	return "Running workers need no help with that: the number falls once the earlier message has succeeded."
 }
 
 // requiresAction is a note if the messages only lack an ID, and an earlier finding reports that.
@@ -149,9 +173,13 @@ func (j *subscriberJudge) requiresAction(blocked, advice string) {
 	case !reported && !j.has(FailureRatio): // which quotes the error itself
 		text += latestError(filter(j.Workers, Worker.missedID)...)
 	}
-	if s.hasUnsettled {
+	switch {
+	case s.hasUnsettled:
 		text += "; at least one has stopped at an external call, so money may have moved"
 		advice += " Settle such a step before you retry its message, which shows the command."
+	case s.hasSettled:
+		text += "; at least one has stopped at a step that is now resolved"
+		advice += " Retry the message, without editing it."
 	}
 	j.add(level, RequiresAction, text, advice)
 }

@@ -72,7 +72,7 @@ func (s *Status) withoutPeriod(periods horizon.Periods) {
 			Code:    NoRetention,
 			Subject: "retention",
 			Text:    "the deduplication records of " + strings.Join(names, ", ") + " are kept forever, because no period applies to them",
-			Advice: "Add the names to Config.Retention.Subscribers of an app, or give all records a period with `ackafter retention run --keep`, " +
+			Advice: "Add the names to Config.Retention.Subscribers of an app, or give all records a period with `ackafter retention run --keep PERIOD`, " +
 				"if that period suits every service in the schema.",
 		})
 	}

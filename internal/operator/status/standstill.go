@@ -112,5 +112,5 @@ func (j *subscriberJudge) nothingSucceeds() {
 		j.add(Critical, WorkerBlocked, text+"wait for a dependency", dependencyAdvice)
 		return
 	}
-	j.add(Critical, FailureRatio, text+"fail, or are blocked by one that has failed"+latestError(j.Workers...), j.failureAdvice())
+	j.add(Critical, FailureRatio, text+"fail, or are blocked by one that has failed"+j.mainError(), j.failureAdvice())
 }

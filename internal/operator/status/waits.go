@@ -31,11 +31,17 @@ const dependencySQL = `select name, found.* from unnest($1::text[]) given (name)
 		where subscriber_id = name and ` + failedrow.HandlerWaitsAsRange + ` order by reason, failed_at limit $2::int8) oldest
 	where ` + failedrow.BeganInOutage + ` order by failed_at limit 1) found`
 
-// unsettledSQL finds the subscribers with a message that a step has stopped, which is always a permanent failure.
-const unsettledSQL = `select name from unnest($1::text[]) given (name)
-where exists (select from (select error from {schema}.failed_messages
+// unsettledSQL finds the subscribers with a message that a step has stopped, which is always a permanent failure. It
+// reports whether the step of any is still open. A finished step that has stopped one needs a resolution after that.
+var unsettledSQL = `with stopped as materialized (select name, oldest.* from unnest($1::text[]) given (name),
+	lateral (select message_id, error, last_failed_at from {schema}.failed_messages
 		where subscriber_id = name and reason between 'permanent' and 'permanent' order by reason, failed_at limit $2::int8) oldest
-	where ` + steprow.StoppedSQL + `)`
+	where ` + steprow.StoppedSQL + `)
+select subscriber, exists (select from stopped m where m.name = subscriber and (
+	select count(*) = 0 or bool_or(finished_at is null and state::text in ('started', 'undoing'))
+		or strpos(m.error, '` + steprow.UncertainText + `') = 0 and not bool_or(finished_at > m.last_failed_at)
+	from (` + steprow.OfMessage("m.name", "m.message_id") + `) steps) is not false)
+from (select distinct name from stopped) names (subscriber)`
 
 func (r *reader) unsettled(ctx context.Context) {
 	names := r.namesOf(func(sub *Subscriber) bool { return slices.Contains(sub.SetAside.reasons, consumer.ReasonPermanent) })
@@ -43,8 +49,13 @@ func (r *reader) unsettled(ctx context.Context) {
 		return
 	}
 	var name string
+	var unsettled bool
 	args := []any{names, min(1000, share(3000, len(names), 100))}
-	r.each(ctx, unsettledSQL, args, []any{&name}, func() { r.subscriber(name).SetAside.hasUnsettled = true })
+	r.each(ctx, unsettledSQL, args, []any{&name, &unsettled}, func() {
+		s := &r.subscriber(name).SetAside
+		s.hasUnsettled = unsettled
+		s.hasSettled = !unsettled
+	})
 }
 
 // dependencyWait describes the message that has waited longest for a dependency. It is zero if none waits.

@@ -1,0 +1,9 @@
+package steprow
+
+import "fmt"
+
+// ActionNote returns the note with which the history records an operator's change of a step. It is stored data: the
+// history of a message finds the note by its beginning, which is the result for an empty outcome.
+func ActionNote(scope, scopeID, step, outcome string) string {
+	return fmt.Sprintf("step %q of %q in scope %q: %s", step, scopeID, scope, outcome)
+}
