@@ -18,7 +18,7 @@ func TestEachJobIsMarkedWithItsState(t *testing.T) {
 	('jobs', 'removed', now() - interval '1 day', '1 h', '{}', null);
 insert into %s.pauses (subscriber_id, topic, reason, actor) values ('jobs', 'held', 'repair', 'on-call')`)
 	page := s.get(200, "overview")
-	for job, want := range map[string]string{"frequent": "running", "nightly": "warning", "held": "paused", "removed": "stopped"} {
+	for job, want := range map[string]string{"frequent": "skipped", "nightly": "warning", "held": "paused", "removed": "stopped"} {
 		require.Equal(t, want, find(page, `"main">`+job+`\s+<td><span class="tag (\w+)">`), job)
 	}
 }

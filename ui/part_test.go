@@ -55,7 +55,7 @@ func TestSlowPartNamesItsCommand(t *testing.T) {
 			require.NoError(t, err)
 
 			page := (&site{t: t, handler: handler}).get(c.code, c.path)
-			require.Contains(t, page, "<code>ackafter "+c.command+"</code> to see it")
+			require.Contains(t, page, "<code>ackafter "+c.command+" --schema "+s.Schema+"</code> to see it")
 			require.Contains(t, page, c.rest)
 			require.NotContains(t, page, "No message is set aside")
 		})

@@ -29,12 +29,12 @@ values ('billing', 'a', 'runner', 'pod', 7, '', 'paused', now() + interval '1 h'
 	jsonb_build_object('state', 'paused', 'state_seconds', 60, 'reason', $1::text))`, "retries wait; see `ackafter status`")
 	pages = append(pages, m1, "trace?q=m1")
 	requireNoBackticks()
-	require.Contains(t, s.get(200, "workers"), "see <code>ackafter status</code>")
+	require.Contains(t, s.get(200, "workers"), "see <code>ackafter status --schema "+s.Schema+"</code>")
 
 	s.MustExec(t, "drop schema %s cascade")
 	for _, path := range []string{"", "overview", "outbox"} {
 		page := s.get(503, path)
-		require.Contains(t, page, "<code>ackafter migrate</code>", path)
+		require.Contains(t, page, "<code>ackafter migrate --schema "+s.Schema+"</code>", path)
 		require.NotContains(t, page, "`", path)
 	}
 }

@@ -89,7 +89,7 @@ func TestMissedNightsRunOnce(t *testing.T) {
 
 	// The frequent job has skipped ticks too, but gets neither a warning nor a line of its own.
 	status := s.run(0, "status")
-	require.Contains(t, status, "`ackafter jobs` lists skipped ticks")
+	require.Contains(t, status, "lists skipped ticks")
 	require.NotContains(t, status, "job poll")
 	s.run(0, "jobs dismiss poll --note obsolete --yes")
 	require.NotContains(t, s.run(0, "status"), "skipped ticks")
@@ -135,7 +135,7 @@ func TestJobCommandsNameTheRemedy(t *testing.T) {
 	s.MustExec(t, `insert into %s.periodic_jobs (subscriber_id, name, written_until, catch_up, skipped)
 select unnest('{billing,stock}'::text[]), 'report', now() - interval '2 hours', '1 hour', '{2025-01-01T06:00:00Z}'`)
 	s.requireOutput(0, "jobs", "not running")
-	s.requireOutput(1, "jobs run reprot", "`ackafter jobs` lists them")
+	s.requireOutput(1, "jobs run reprot", "`ackafter jobs --schema "+s.Schema+"` lists them")
 	s.requireOutput(2, "jobs run report", "add --consumer")
 	s.requireOutput(2, "jobs run report --at yesterday", "must be a time")
 	s.requireOutput(1, "jobs run report --consumer stock --yes", "start one first")

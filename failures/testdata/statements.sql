@@ -735,7 +735,19 @@ limit 1000 for update skip locked;
 prepare look_up_actions as
 select id, acted_at, actor, action, subscriber_id, message_id, note
 from "ackafter"."operator_actions"
-where subscriber_id = $1::text and message_id = $2::text
+where id = any (
+    array(
+        select id
+        from "ackafter"."operator_actions"
+        where subscriber_id = $1::text and message_id = $2::text
+        union all
+        select id
+        from "ackafter"."operator_actions"
+        where message_hashes @> array[hashtextextended(
+            $2::text collate "C", hashtextextended($1::text collate "C", 0)
+        )]
+    )
+)
 order by id desc
 limit 100;
 

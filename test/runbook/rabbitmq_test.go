@@ -146,7 +146,7 @@ func (o *operator) resendMessages() {
 	o.queue.send(afterResend...)
 	o.awaitReceived(slices.Concat(lostFromQueue, afterResend))
 	require.Zero(o.t, o.count("parcels"), "later messages block the resent ones")
-	o.unblockKeys(resent)
+	o.unblockKeys("queue", resent, afterResend)
 }
 
 func (o *operator) resendToTemporaryQueue() {
@@ -159,14 +159,15 @@ func (o *operator) resendToTemporaryQueue() {
 	o.awaitReceived(slices.Concat(duringOutage, afterResend))
 }
 
-func (o *operator) unblockKeys(resent string) {
-	blocks := shellBlocks(strings.ReplaceAll(section(o.t, "Blocked messages"), "billing", "queue"))
+// unblockKeys follows "Blocked messages". inOrder has the IDs of the later messages, if a key has several.
+func (o *operator) unblockKeys(subscriber, resent string, inOrder []string) {
+	blocks := shellBlocks(strings.ReplaceAll(section(o.t, "Blocked messages"), "billing", subscriber))
 	require.Len(o.t, blocks, 2)
 	resume, retry, _ := strings.Cut(blocks[1], "\n")
 	times := fmt.Sprintf("STARTED=%s RESENT=%s NOW=%s\n", o.started, resent, o.now())
 
 	o.run(times + blocks[0])
-	for _, id := range afterResend {
+	for _, id := range inOrder {
 		o.run("ackafter failures discard '" + id + "' --note restore")
 		o.run("ackafter failures restore '" + id + "'")
 	}

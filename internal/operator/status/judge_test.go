@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
 // After a bulk retry, the failed messages succeed first. Those that were behind them are then the
@@ -43,4 +45,13 @@ func TestBlockedMessagesAreReportedUntilTheyAreProcessed(t *testing.T) {
 		require.Equal(t, c.level, s.Findings[0].Level, name)
 		require.Equal(t, c.text, s.Findings[0].Text, name)
 	}
+}
+
+func TestBlockedMessagesOfAPausedSubscriberWaitForItsResume(t *testing.T) {
+	t.Parallel()
+	paused := &Subscriber{Name: "billing", SetAside: SetAside{Blocked: Count{N: 817}}, Pauses: []heartbeat.Pause{{}}}
+	s := Status{Subscribers: []*Subscriber{paused}}
+	s.judge()
+	require.Equal(t, Retrying, s.Findings[0].Code)
+	require.Equal(t, "They wait for the end of the pause.", s.Findings[0].Advice)
 }

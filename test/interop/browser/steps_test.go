@@ -73,7 +73,7 @@ func settleStep(t *testing.T, b *tab) {
 
 	b.MustExec(t, "update %s.steps set busy_until = now(); update %s.failed_messages set next_attempt_at = now()")
 	b.await("the uncertain payouts", "%s.failed_messages where next_attempt_at is null", 1)
-	const command = "ackafter steps resolve --schema "
+	const command = "ackafter steps resolve --scope payouts"
 	requireSettling := func(want string) {
 		b.open(b.home + "/")
 		b.requireText("#findings", "money may have moved")

@@ -17,4 +17,10 @@ var onCallMutants = []mutant{
 		"case call.Undoing:", "case false:", "./cmd/ackafter", "EachOpenCall"},
 	{"on call: the resend does not name its risk", "internal/operator/status/recovery.go",
 		"so it repeats a call unless the provider remembers its idempotency key: ", "", "./cmd/ackafter", "StatusLeads"},
+	{"on call: standbys behind a backlog are not reported", "internal/operator/status/judge_backlog.go",
+		"\t\tj.standbys()\n", "", "./internal/operator/status", "ReplicasThatStandBy"},
+	{"on call: a killed worker's partitions count as read", "internal/operator/status/judge_workers.go",
+		"return len(unread) > 0", "return len(unread) < 0", "./internal/operator/status", "KilledKafkaWorker"},
+	{"on call: a printed command has the password", "internal/operator/command_line.go",
+		"; hasPassword || ", "; (hasPassword && false) || ", "./internal/operator", "OnlyTheNeededFlags"},
 }
