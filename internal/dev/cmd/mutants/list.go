@@ -34,6 +34,7 @@ var mutants = slices.Concat(
 	retentionMutants,
 	retriesMutants,
 	serviceMutants,
+	sharingMutants,
 	statusMutants,
 	stepsMutants,
 	txguardMutants,
