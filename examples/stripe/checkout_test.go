@@ -337,7 +337,7 @@ func (w *world) resolve() {
 	defer store.Close()
 	failed, err := failures.New(w.pool, failures.Config{})
 	require.NoError(w.t, err)
-	for _, step := range []string{"charge", "refund"} {
+	for _, step := range []string{"charge", "repay"} {
 		for _, id := range w.strings(`select scope_id from ackafter.steps where step = $1 and call_key = any ($2)`, step, w.stuckKeys()) {
 			require.NoError(w.t, steps.Resolve(w.t.Context(), store.Of("orders", id), step, nil))
 			require.NoError(w.t, failed.Retry(w.t.Context(), "orders", id))

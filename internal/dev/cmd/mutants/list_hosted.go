@@ -27,5 +27,5 @@ var hostedMutants = []mutant{
 	{"hosted: calls to Stripe take all connections", "examples/stripe/hosted/api.go",
 		"struct{}, maxStripeRequests)", "struct{}, 100)", "module examples/stripe/hosted", "WhileStripeHangs"},
 	{"hosted: a restore changes the shipment's ID", "examples/stripe/hosted/handlers.go",
-		`ID: "ship-" + o.session.id, `, "", "module examples/stripe/hosted", "BookedAgainAfterARestore"},
+		"shipment.WithID(o.session.id)", "shipment", "module examples/stripe/hosted", "BookedAgainAfterARestore"},
 }
