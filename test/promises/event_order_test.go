@@ -22,6 +22,32 @@ func TestEventsKeepTheirOrder(t *testing.T) {
 	runOnBothBrokers(t, "failed event", failedEvent)
 	runOnBothBrokers(t, "rejected event", rejectedEvent)
 	runOnBothBrokers(t, "LockKeys", lockedKeys)
+	runWithCalls(t, "events of handlers", eventsOfHandlersKeepTheirOrder)
+}
+
+// Handlers write the events of one key. One fails at its commit, and a worker is killed in the handler of another.
+func eventsOfHandlersKeepTheirOrder(t *testing.T, f *fixture) {
+	invoices := f.broker.sibling()
+	invoices.create()
+	f.settings.OutputTopic = invoices.name()
+	f.settings.Workers = 4
+	payments := numbered(6)
+	f.once(fail, atCommit, payments[1])
+	handler := f.once(hang, inHandler, payments[3])
+	f.send(payments...)
+	worker := f.start("invoicing")
+	handler.await()
+	f.kill(worker)
+	handler.abort()
+
+	f.start("invoicing")
+	f.ledger.expect(payments...)
+	f.awaitEmpty("outbox")
+	var expected []string
+	for _, payment := range payments {
+		expected = append(expected, payment+": invoice", payment+": receipt")
+	}
+	require.Equal(t, expected, f.received(invoices))
 }
 
 // Concurrent writers lock a common row, and a worker is killed while it publishes their events.

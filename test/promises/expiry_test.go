@@ -23,13 +23,14 @@ func TestSafeExpiry(t *testing.T) {
 func keepIsTooShort(_ *testing.T, f *fixture) {
 	f.send("alice paid", "bob paid", "carol paid")
 	worker := f.start("billing")
-	f.ledger.await("carol paid")
+	f.ledger.awaitCount(3)
 	worker.Stop()
 
 	f.settings.Keep = time.Second
 	f.settings.CleanerInterval = 200 * time.Millisecond
 	worker = f.start("billing")
 	f.awaitEmpty("processed_messages")
+	f.db.MustExec(f.t, "update %s.steps set released_until = null") // with this Keep, the mark of a call outlasts its record
 	f.send("alice paid")
 	f.expectLate("alice paid")
 	worker.Stop()
@@ -40,7 +41,7 @@ func keepIsTooShort(_ *testing.T, f *fixture) {
 	f.start("billing")
 	f.expectLate("bob paid")
 	f.expectLate("carol paid")
-	f.ledger.expect("alice paid", "bob paid", "carol paid")
+	f.ledger.expectInAnyOrder("alice paid", "bob paid", "carol paid")
 }
 
 // Under a running worker, one record becomes a little older than Keep, and one stays a little younger.

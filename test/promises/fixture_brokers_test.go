@@ -58,15 +58,6 @@ func runOnBothBrokers(t *testing.T, name string, test func(*testing.T, *fixture)
 	}
 }
 
-// runWithCalls runs a case on RabbitMQ, with ConcurrentCalls; see releaseFirst.
-func runWithCalls(t *testing.T, name string, test func(*testing.T, *fixture)) {
-	run(t, name+" with ConcurrentCalls", func(t *testing.T, f *fixture) {
-		f.useRabbitMQ()
-		f.settings.ReleasesCalls = true
-		test(t, f)
-	})
-}
-
 // keyOf returns the customer in a text such as "alice paid".
 func keyOf(text string) string {
 	customer, _, _ := strings.Cut(text, " ")

@@ -31,6 +31,8 @@ var services = map[string]func(*ackafter.App, settings) error{
 	"commands":    commands,
 	"deadLetters": deadLetters,
 	"invoicing":   invoicing,
+	"ordering":    ordering,
+	"paying":      paying,
 	"payouts":     payouts,
 	"publishing":  publishing,
 	"refunding":   refunding,

@@ -19,10 +19,7 @@ import (
 func TestOneEffectPerTick(t *testing.T) {
 	t.Parallel()
 	run(t, "replicas are killed", replicasAreKilled)
-	run(t, "replicas are killed with ConcurrentCalls", func(t *testing.T, f *fixture) {
-		f.settings.ReleasesCalls = true
-		replicasAreKilled(t, f)
-	})
+	runInCallStyles(t, "replicas are killed", replicasAreKilled)
 	run(t, "failed ticks", failedTicks)
 	run(t, "long downtime", longDowntime)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 )
 
 func TestOrderPerKey(t *testing.T) {
@@ -24,7 +25,12 @@ func TestOrderPerKey(t *testing.T) {
 	runWithCalls(t, "slow retry", slowRetry)
 	runOnBothBrokers(t, "permanent failure", permanentFailure)
 	runOnBothBrokers(t, "handover", handover)
-	runWithCalls(t, "handover", handover)
+	runInStyle(t, "handover", plainStep, "RabbitMQ", handover)
+	if testmain.Full() { // Local has no session that a broker could end
+		runInStyle(t, "handover", typedCall, "RabbitMQ", handover)
+		runInStyle(t, "handover", typedCall, "Kafka", handover)
+		runInStyle(t, "commands", typedCall, "Local", commandsInOrder)
+	}
 	run(t, "commands", commandsInOrder)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter"
+	"github.com/ackafter/ackafter/command"
 	"github.com/ackafter/ackafter/consumer/consumertest/faultproxy"
 	"github.com/ackafter/ackafter/idempotency"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
@@ -31,6 +32,44 @@ func TestOneEffectPerRequest(t *testing.T) {
 	run(t, "concurrent repeat", concurrentRepeat)
 	run(t, "same key elsewhere", sameKeyElsewhere)
 	run(t, "late repeat", lateRepeat)
+	runInCallStyles(t, "request sends a command", requestSendsCommand)
+}
+
+// ordering sends the body of each request as a command, whose handler books it.
+func ordering(app *ackafter.App, s settings) error {
+	keys, err := app.Keys(idempotency.Config{Tenant: func(r *http.Request) string { return r.Header.Get("Tenant") }, DatabaseTimeout: poll.Timeout})
+	if err != nil {
+		return err
+	}
+	orders := &command.Queue{Name: localDestination}
+	pay := orders.Command("pay", func(order string) string { return order })
+	app.Consume(s.consumer(app, app.Local(orders.Name), orders.Handler(nil, pay.Handle(book)).Handle))
+	return s.serve(app, keys.Handle("pay", func(tx pgx.Tx, w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil || pay.Send(r.Context(), tx, string(body)+" paid") != nil || book(r.Context(), tx, string(body)) != nil {
+			http.Error(w, "not paid", http.StatusInternalServerError)
+			return
+		}
+		w.WriteHeader(http.StatusCreated)
+	}))
+}
+
+// A request fails at its commit. Its repeat commits, and the worker is killed when the command has made its call.
+func requestSendsCommand(t *testing.T, f *fixture) {
+	pay := payFor(t, f.useHTTP(), "order-1")
+	f.once(disconnect, atCommit, "order-1")
+	booking := f.once(hang, inHandler, "order-1 paid")
+	worker := f.start("ordering")
+	require.Equal(t, http.StatusServiceUnavailable, pay().status)
+	f.expectPaid(pay)
+	booking.await()
+	f.kill(worker)
+	booking.abort()
+
+	f.start("ordering")
+	f.expectPaid(pay)
+	f.awaitEmpty("outbox")
+	f.ledger.expect("order-1", "order-1 paid")
 }
 
 // checkout books the body of each request, and responds with a new receipt. The header Bug makes it fail afterwards.

@@ -14,10 +14,12 @@ import (
 func TestKafkaMessagesSurviveARestore(t *testing.T) {
 	t.Parallel()
 	runWithStandby(t, "running worker", failoverUnderWorker)
-	runWithStandby(t, "running worker with ConcurrentCalls", func(f *fixture, standby standby) {
-		f.settings.ReleasesCalls = true
-		failoverUnderWorker(f, standby)
-	})
+	for _, style := range callStyles() {
+		runWithStandby(t, "running worker with "+string(style), func(f *fixture, standby standby) {
+			f.settings.Calls = style
+			failoverUnderWorker(f, standby)
+		})
+	}
 	runWithStandby(t, "new worker", restoreWithoutWorker)
 	runWithStandby(t, "unacknowledged messages", failoverBeforeAcknowledgement)
 }
