@@ -100,7 +100,7 @@ func (c *checkout) register() {
 	consumeTimers(c.app)
 }
 
-// consumeTimers is the block of "A destination for timers" in docs/outbox.md.
+// consumeTimers forwards the timers of their own destination to the consumer of orders.
 func consumeTimers(app *ackafter.App) {
 	forward := func(ctx context.Context, tx pgx.Tx, timer *consumer.Message) error {
 		return outbox.Write(ctx, tx, outbox.Event{Destination: "orders", Topic: "orders", Key: string(timer.Key), Type: timer.Type, Body: timer.Body})

@@ -34,11 +34,6 @@ import (
 const ordersTable = `create table orders (id text primary key, customer text, cents bigint, status text, charge_id text);
 	create table declines (order_id text, reason text);`
 
-type payment struct {
-	Order, Card string
-	Cents       int64
-}
-
 var (
 	orders = &command.Queue{Name: "orders"}
 	charge = orders.Command("charge", func(p payment) string { return p.Order })

@@ -8,6 +8,7 @@ var mutants = slices.Concat(
 	appMutants,
 	brokersMutants,
 	callsMutants,
+	commandMutants,
 	consumerMutants,
 	failuresMutants,
 	handlerMutants,
