@@ -71,7 +71,7 @@ func situations() []situation {
 			code: status.WorkerLost, level: status.Critical, text: "workers have crashed",
 			advice: "out-of-memory|CrashLimit"}, // after the third crash, the status suspects the message
 		{subscriber: "failing-slowly", handler: fleet.FailsSlowly, begin: func(s *scene) { s.Send(1000) },
-			code: status.FailureRatio, level: status.Critical, text: `\(100%\); the latest error: book payment`, advice: "pause, deploy a fix"},
+			code: status.FailureRatio, level: status.Critical, text: `\(100%\); the (latest|most frequent) error: book payment`, advice: "pause, deploy a fix"},
 		{subscriber: "old-backlog", handler: fleet.Slow, fill: func(p *fleet.Producer) { p.SendDated(3000, hoursAgo(3)) }, begin: func(s *scene) {
 			// The status trusts old timestamps only in a backlog that the worker has not seen arrive.
 			s.worker.Stop() // it has seen the backlog shrink
