@@ -23,11 +23,11 @@ func (f *Fleet) Await(want int, sql string, args ...any) {
 	}, limit, poll, sql)
 }
 
-// AwaitState waits until every component of the processes reports state.
+// AwaitState waits until every component of the processes reports state. The claim of a subscription has no counts.
 func (f *Fleet) AwaitState(state string, processes ...*Process) {
 	f.t.Helper()
 	for _, p := range processes {
-		f.Await(1, "select coalesce(bool_and(state = $2), false)::int from %s.workers where pid = $1", p.PID(), state)
+		f.Await(1, "select coalesce(bool_and(state = $2), false)::int from %s.workers where pid = $1 and report ? 'handled'", p.PID(), state)
 	}
 }
 
