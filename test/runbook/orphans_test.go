@@ -17,7 +17,8 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
-// Four charges succeed but time out, and staff close three of their orders before the retry. The operator then
+// Four charges succeed but time out, and staff close three of their orders before the retry, which sets those commands
+// aside. The operator settles one as its message says, and discards the others, whose charges become orphans. The operator
 // follows "Orphans" in docs/payments.md, in the order of its list. Each command has the ID of its order.
 func testOrphans(t *testing.T, cli string) {
 	t.Parallel()
@@ -25,7 +26,8 @@ func testOrphans(t *testing.T, cli string) {
 	c.timeOutCharges("open", "closed", "retried", "unwanted")
 	c.exec(`update orders set status = 'canceled' where id <> 'open'`)
 	c.run("ackafter failures retry retried unwanted")
-	c.await(2, "ackafter.failed_messages")
+	const stopped = "ackafter.failed_messages where next_attempt_at is null and error like '%would commit without%'"
+	c.await(2, stopped)
 
 	booked := strings.ReplaceAll(shellBlocks(sectionOf(t, "payments.md", "An uncertain step"))[0], "billing", "orders")
 	refunded := regexp.MustCompile(`--result .*`).ReplaceAllString(booked, "--no-effect")
@@ -37,15 +39,21 @@ func testOrphans(t *testing.T, cli string) {
 				resolve(booked, id)
 			}
 			c.run("ackafter failures retry --subscriber orders --yes")
-			c.await(0, "ackafter.failed_messages")
+			c.await(3, stopped)
+			c.await(3, "ackafter.failed_messages")
+
+			c.exec(bookPaymentSQL, "retried")
+			keep := regexp.MustCompile(`ackafter steps resolve .*'RESULT'.*`).FindString(c.run("ackafter message retried"))
+			c.run(strings.Replace(keep, "RESULT", `"ch_1"`, 1))
+			c.run("ackafter failures retry retried")
+			c.await(2, "ackafter.failed_messages")
+			c.run("ackafter failures discard --subscriber orders --note closed --yes --despite-steps")
 		case "List":
-			require.ElementsMatch(t, []string{"closed", "retried", "unwanted"}, c.listed("ackafter steps orphans"))
+			require.ElementsMatch(t, []string{"closed", "unwanted"}, c.listed("ackafter steps orphans"))
 		case "Book": // and refund "unwanted"
 			c.exec(bookPaymentSQL, "closed")
-			c.exec(bookPaymentSQL, "retried")
 		case "Resolve":
 			resolve(booked, "closed")
-			resolve(booked, "retried")
 			resolve(refunded, "unwanted")
 		default:
 			t.Fatalf("the test does not know the instruction %q", item[0])
