@@ -177,3 +177,20 @@ func TestRenamedCallStopsBeforeItsSecondCharge(t *testing.T) {
 	require.Contains(t, f.awaitStop(), "set command.Call.Step to its old name")
 	require.EqualValues(t, 1, f.calls.Load())
 }
+
+// The retry gets the stored result of the outer step, so it cannot reach the inner one.
+//
+// Guarantee: S20.
+func TestOuterStepStandsForTheStepsOfItsFunction(t *testing.T) {
+	t.Parallel()
+	nested := func(ctx context.Context, store *steps.Store) error {
+		_, err := steps.Do(ctx, store.FromContext(ctx), "payout", func(ctx context.Context, _ string) (string, error) {
+			return "receipt", calls("create-customer", nil)(ctx, store)
+		})
+		return err
+	}
+	for path, retry := range retryPaths {
+		require.Empty(t, newFixture(t).runAttempts(retry, []attempt{nested, nested}), path)
+		require.Contains(t, newFixture(t).runAttempts(retry, []attempt{nested, skips}), `["payout"]`, path)
+	}
+}
