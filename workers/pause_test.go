@@ -127,7 +127,7 @@ func pauseUnderLoad(t *testing.T, producer *fleet.Producer, receivers int) *paus
 	responses, err := p.control.Wait(ctx, billing)
 	require.NoError(t, err)
 	require.Len(t, responses, 3)
-	p.Await(0, "select count(*) from %s.workers where seen_at < $1", time.Now()) // a commit may have been under way
+	p.Await(0, "select count(*) from %s.workers where state <> 'stopped' and seen_at < $1", time.Now()) // a commit may have been under way
 	p.booked = p.Booked(billing.Subscriber)
 	return p
 }

@@ -50,6 +50,7 @@ func (r *workerPair) startOn(q *queue) *worker {
 	p := r.workerConfig()
 	p.Handler = consumer.HandlerFunc[pgx.Tx](r.handle)
 	p.Rabbit.Queue, p.Rabbit.Prefetch = q.name, 1
+	p.Unordered = true // or the workers of one queue would take turns
 	return r.start(p)
 }
 
