@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -144,5 +145,34 @@ func TestSlowerRetriesLeaveTransactionsToOneStream(t *testing.T) {
 		lastSent := time.Now()
 		require.NoError(t, f.broker.Drained(t.Context()))
 		require.Less(t, time.Since(lastSent), time.Second)
+	})
+}
+
+// The quick messages need a quarter of one transaction. With turns of 100 ms, they would get half of that.
+func TestQuickStreamKeepsUpBesideSlowOnes(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.onStreams(32)
+		quick := memory.New()
+		f.cfg.Source = withQuietStream{f.broker, quick}
+		f.cfg.MaxTransactions = 10
+		var started atomic.Int64
+		f.cfg.Handler = handler(func(ctx context.Context, tx *Tx, m *message) error {
+			if strings.HasPrefix(m.ID, "quick-") {
+				return slow(5*time.Millisecond)(ctx, tx, m)
+			}
+			spread := time.Duration(started.Add(1)*37%201) * time.Millisecond
+			return slow(400*time.Millisecond+spread)(ctx, tx, m)
+		})
+		f.broker.Publish(msgs(32 * 100)...)
+		f.start()
+
+		for i := range 1500 {
+			quick.Publish(msg(fmt.Sprint("quick-", i)))
+			advance(20 * time.Millisecond)
+		}
+		lastSent := time.Now()
+		require.NoError(t, quick.Drained(t.Context()))
+		require.Less(t, time.Since(lastSent), 3*time.Second)
 	})
 }
