@@ -253,3 +253,21 @@ func TestWorkedExamplesOfThePolicy(t *testing.T) {
 		})
 	}
 }
+
+func TestStatementsOpenTwoExtraConnections(t *testing.T) {
+	t.Parallel()
+	pool := newPool(t, 4, nil)
+	budget := extended(t, pool, 8, billing)
+	fill(t, pool)
+	take(t, budget, billing) // its connection is not one of the two
+	for range 2 {
+		conn, err := pgtx.Acquire(within(t, 20*time.Second), pool)
+		require.NoError(t, err)
+		defer conn.Release()
+	}
+	conn, err := pgtx.Acquire(within(t, 500*time.Millisecond), pool)
+	if err == nil {
+		conn.Release()
+	}
+	require.Error(t, err)
+}
