@@ -1,7 +1,7 @@
 package main
 
 var inboxMutants = []mutant{
-	{"inbox: a crash marker turns off the flush of later commits", "inbox/crash.go",
+	{"inbox: a crash marker turns off the flush of later commits", "internal/postgres/pgtx/durable.go",
 		"'off', true)", "'off', false)", "./inbox", "OnlyCrashMarkers"},
 	{"inbox: commit without a response counts as committed", "inbox/session_commit.go",
 		"return txguard.UnknownOutcome(err)\n\tcase txguard.Is", "return nil\n\tcase txguard.Is", "./test/e2e", "TestCommitRequestLost|TestCommitReplyLost"},
