@@ -22,7 +22,7 @@ jobs:
         # A test of internal/dev/cmd/suite checks that the patterns select each package once.
         packages:
           - '^(bench|brokers)'
-          - '^(cmd|consumer|examples|failures)'
+          - '^(cmd|command|consumer|examples|failures)'
           - '^(idempotency|inbox|internal|migrations)'
           - '^([.]|operation|otel|outbox|retention|steps|ui|webhook|workers)'
           - '^test/[a-h]'

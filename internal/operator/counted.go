@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -44,18 +46,24 @@ func (c Counted) Narrow(f failures.Filter) failures.Filter {
 	return f
 }
 
-const countedFormat = "%d.%d.%d.%x"
+const countedFormat = "%d.%d.%d"
 
-// String returns the form for a URL or a flag.
+// String returns the form for a URL or a flag. It ends with the digest, if there is one.
 func (c Counted) String() string {
-	return fmt.Sprintf(countedFormat, c.Messages, c.Sequence, c.At.UnixMicro(), c.Digest)
+	text := fmt.Sprintf(countedFormat, c.Messages, c.Sequence, c.At.UnixMicro())
+	if c.Digest != 0 {
+		text += "-" + strconv.FormatUint(c.Digest, 16)
+	}
+	return text
 }
 
 // ParseCounted parses the result of [Counted.String].
 func ParseCounted(text string) (Counted, error) {
 	var c Counted
 	var at int64
-	_, err := fmt.Sscanf(text, countedFormat, &c.Messages, &c.Sequence, &at, &c.Digest)
+	bounds, digest, _ := strings.Cut(text, "-")
+	c.Digest, _ = strconv.ParseUint(digest, 16, 64) // the comparison below rejects an invalid one
+	_, err := fmt.Sscanf(bounds, countedFormat, &c.Messages, &c.Sequence, &at)
 	c.At = time.UnixMicro(at)
 	if err != nil || c.String() != text || min(c.Messages, c.Sequence) < 0 || at <= 0 {
 		return Counted{}, fmt.Errorf("%.100q is not the value of a count: count the messages again", text)
