@@ -121,8 +121,15 @@ var differenceCases = []handlerCase{
 		Handle:   inTurn(chargeInvoice, failOn("3.4", errBug)),
 		SetAside: []string{"3.4"},
 		InBatch: &equivalence.Difference{
-			Reason: "The step runs in the batch, and the invoice gets another ID after the rollback.",
-			Adds:   []string{"invoice charged for 1.2", "invoice charged for 2.2", "invoice charged for 3.2"},
+			Reason: "The step runs in the batch, and the invoice gets another ID after the rollback. Its message then stops, " +
+				"because it does not reach its first charge.",
+			Lacks: []string{"account 1 has 107", "account 2 has 107", "account 3 has 103", "set aside 3.4 as failed"},
+			Adds: []string{
+				"invoice charged for 1.2", "invoice charged for 2.2", "invoice charged for 3.2",
+				"set aside 1.2 as permanent", "set aside 1.3 as behind", "set aside 1.4 as behind",
+				"set aside 2.2 as permanent", "set aside 2.3 as behind", "set aside 2.4 as behind",
+				"set aside 3.2 as permanent", "set aside 3.3 as behind", "set aside 3.4 as behind",
+			},
 		},
 	},
 }

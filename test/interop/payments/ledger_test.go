@@ -189,6 +189,7 @@ func (l *ledger) begin(h *history, a action, under conditions) {
 func (l *ledger) finish() {
 	poll.Equal(l.t, "the handled and the waiting commands", fmt.Sprint(len(l.sent), " 0"), func() (progress string) {
 		l.resolveUncertainSteps()
+		l.settleSkippedCalls()
 		l.correctAmounts()
 		require.NoError(l.t, l.db.QueryRow(l.t.Context(), `select concat_ws(' ',
 			(select count(*) from ackafter.processed_messages),
