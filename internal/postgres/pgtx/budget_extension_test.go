@@ -263,7 +263,7 @@ func TestStatementsOpenTwoExtraConnections(t *testing.T) {
 	for range 2 {
 		conn, err := pgtx.Acquire(within(t, 20*time.Second), pool)
 		require.NoError(t, err)
-		defer conn.Release()
+		t.Cleanup(conn.Release)
 	}
 	conn, err := pgtx.Acquire(within(t, 500*time.Millisecond), pool)
 	if err == nil {
