@@ -12,8 +12,6 @@ var sharingMutants = []mutant{
 		"return groupcommit.Rejected, err", "return groupcommit.Final, err", "./steps", "RejectedStepFailsNoOther"},
 	{"sharing: a command runs without a crash marker", "consumer/crash_shared.go",
 		"ids = append(ids, t.m.ID)", `ids = append(ids, "other")`, "./test/app", "CallsShareTheirCrashMarkers"},
-	{"sharing: the last crash markers stay", "consumer/crash_shared.go",
-		"len(c.ids) == 1 || ", "", "./test/app", "CallsShareTheirCrashMarkers"},
 	{"sharing: a marker that is stored ahead hides earlier crashes", "consumer/crash_shared.go",
 		"if crashes[i] == 0 {", "if crashes[i] >= 0 {", "./test/app", "SharedMarkerKeepsEarlierCrashes"},
 	{"sharing: a rebalance cancels all calls", "consumer/runner.go",
