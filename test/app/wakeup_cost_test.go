@@ -1,0 +1,134 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/brokers"
+	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/outbox"
+)
+
+// pollCounter counts the polls of dispatchers.
+type pollCounter struct {
+	statementCounter
+	polls atomic.Int64
+}
+
+func (*pollCounter) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceBatchStartData) context.Context {
+	return ctx
+}
+
+func (c *pollCounter) TraceBatchQuery(_ context.Context, _ *pgx.Conn, query pgx.TraceBatchQueryData) {
+	if strings.Contains(query.SQL, "with ordinality as shards") {
+		c.polls.Add(1)
+	}
+}
+
+func (*pollCounter) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEndData) {}
+
+// slowReceiver takes each key in a call of its own, which outlasts its batch.
+type slowReceiver struct{ countingPublisher }
+
+func (*slowReceiver) Target(m *consumer.Message) brokers.Target {
+	return brokers.Target{Name: m.Topic, Concurrency: 10}
+}
+
+func (r *slowReceiver) Publish(ctx context.Context, ms []*consumer.Message) []error {
+	time.Sleep(300 * time.Millisecond)
+	return r.countingPublisher.Publish(ctx, ms)
+}
+
+func TestOwnEventsCauseNoPolls(t *testing.T) {
+	var quick countingPublisher
+	var slow slowReceiver
+	for name, test := range map[string]struct {
+		publisher brokers.Publisher
+		published *atomic.Int64
+	}{
+		"quick calls": {&quick, &quick.events},
+		"slow calls":  {&slow, &slow.events},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(s *simulation) {
+				const events, interval = 20, 500 * time.Millisecond
+				var counter pollCounter
+				s.cfg.ConfigurePool = func(c *pgxpool.Config) { c.ConnConfig.Tracer = &counter }
+				app := s.open()
+				app.Publish(test.publisher, func(c *outbox.Config) { c.Poll = 10 * time.Second })
+				s.run(app)
+				time.Sleep(30 * time.Second)
+				require.Positive(s.t, counter.polls.Swap(0))
+
+				for i := range events {
+					s.write(app, outbox.Event{Topic: "mail", Key: fmt.Sprint(i)})
+					time.Sleep(interval)
+					require.EqualValues(s.t, i+1, test.published.Load())
+				}
+				require.LessOrEqual(s.t, counter.polls.Load(), int64(2))
+			})
+		})
+	}
+}
+
+func TestEventsOfAnotherProcessKeepThePollsFrequent(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		var publisher countingPublisher
+		worker := s.open()
+		worker.Publish(&publisher)
+		s.run(worker)
+		api := s.open()
+		time.Sleep(time.Second)
+
+		const events = 40
+		var waited time.Duration
+		for i := range events {
+			written := time.Now()
+			s.write(api, outbox.Event{Topic: "mail", Key: fmt.Sprint(i)})
+			for publisher.events.Load() <= int64(i) && time.Since(written) < time.Second {
+				time.Sleep(time.Millisecond)
+			}
+			waited += time.Since(written)
+			time.Sleep(20 * time.Millisecond)
+		}
+		require.Less(s.t, waited/events, 40*time.Millisecond)
+	})
+}
+
+// The other dispatcher has read the shard before the write, and does not poll for an hour.
+func TestOwnEventInABusyShardIsPublishedSoon(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		rarely := func(c *outbox.Config) { c.Poll = time.Hour }
+		var slow slowBroker
+		var own countingPublisher
+		other := s.open()
+		other.Publish(&slow, rarely)
+		s.run(other)
+		app := s.open()
+		app.Publish(&own, rarely)
+		s.run(app)
+		time.Sleep(10 * time.Second)
+
+		event := outbox.Event{Topic: "mail", Key: "k"}
+		s.write(other, event)
+		time.Sleep(10 * time.Millisecond)
+		s.write(app, event)
+		s.within(time.Second, &own.events, 1)
+	})
+}
+
+// slowBroker has no targets, so its batch keeps the shard during a call.
+type slowBroker struct{}
+
+func (*slowBroker) Publish(context.Context, []*consumer.Message) []error {
+	time.Sleep(50 * time.Millisecond)
+	return nil
+}
