@@ -108,7 +108,7 @@ var inboxMutants = []mutant{
 	{"row security: hidden failures do not pause the worker", "inbox/row_security.go",
 		"Store(hidden || (used && lock.MatchesNothing()))", "Store(hidden && used)", "./inbox", "RowSecurity"},
 	{"row security: a failure is stored where it cannot be read", "inbox/sql_retry.go",
-		"::jsonb)\nreturning message_id`", "::jsonb)`", "./inbox", "RowSecurity"},
+		" end)\nreturning message_id`", " end)`", "./inbox", "RowSecurity"},
 	{"row security: retention deletes the steps of a hidden failure", "retention/pass.go",
 		"if hidden {", "if hidden && false {", "./retention", "RowSecurity"},
 	{"tenants: schemas share prepared statements", "internal/handlertx/txguard/searchpath.go",
