@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -17,10 +18,10 @@ import (
 	"github.com/ackafter/ackafter/outbox"
 )
 
-// pollCounter counts the polls of dispatchers.
+// pollCounter counts the polls of dispatchers, and some of their other statements.
 type pollCounter struct {
 	statementCounter
-	polls atomic.Int64
+	polls, sequenceChecks atomic.Int64
 }
 
 func (*pollCounter) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceBatchStartData) context.Context {
@@ -30,6 +31,9 @@ func (*pollCounter) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.Trac
 func (c *pollCounter) TraceBatchQuery(_ context.Context, _ *pgx.Conn, query pgx.TraceBatchQueryData) {
 	if strings.Contains(query.SQL, "with ordinality as shards") {
 		c.polls.Add(1)
+	}
+	if strings.Contains(query.SQL, "pg_get_serial_sequence") {
+		c.sequenceChecks.Add(1)
 	}
 }
 
@@ -131,4 +135,38 @@ type slowBroker struct{}
 func (*slowBroker) Publish(context.Context, []*consumer.Message) []error {
 	time.Sleep(50 * time.Millisecond)
 	return nil
+}
+
+// failingPublisher fails the events that have a type.
+type failingPublisher struct{}
+
+func (failingPublisher) Publish(_ context.Context, ms []*consumer.Message) []error {
+	errs := make([]error, len(ms))
+	for i, m := range ms {
+		if m.Type != "" {
+			errs[i] = errors.New("the broker has not confirmed the event")
+		}
+	}
+	return errs
+}
+
+func TestOwnEventsCheckTheSequencesOnlyBesideABlockedKey(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		var counter pollCounter
+		s.cfg.ConfigurePool = func(c *pgxpool.Config) { c.ConnConfig.Tracer = &counter }
+		app := s.open()
+		app.Publish(failingPublisher{}, func(c *outbox.Config) { c.RetryLater = []time.Duration{time.Hour} })
+		s.run(app)
+		checksOfAnEvent := func() int64 {
+			time.Sleep(5*time.Second + 50*time.Millisecond) // between two polls
+			counter.sequenceChecks.Store(0)
+			s.write(app, outbox.Event{Topic: "mail", Key: "healthy"})
+			time.Sleep(time.Second)
+			return counter.sequenceChecks.Load()
+		}
+		require.Zero(s.t, checksOfAnEvent())
+
+		s.write(app, outbox.Event{Topic: "mail", Key: "blocked", Type: "fails"})
+		require.Positive(s.t, checksOfAnEvent())
+	})
 }
