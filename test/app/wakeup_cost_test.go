@@ -21,7 +21,7 @@ import (
 // pollCounter counts the polls of dispatchers, and some of their other statements.
 type pollCounter struct {
 	statementCounter
-	polls, sequenceChecks atomic.Int64
+	polls, sequenceChecks, batches atomic.Int64
 }
 
 func (*pollCounter) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceBatchStartData) context.Context {
@@ -34,6 +34,9 @@ func (c *pollCounter) TraceBatchQuery(_ context.Context, _ *pgx.Conn, query pgx.
 	}
 	if strings.Contains(query.SQL, "pg_get_serial_sequence") {
 		c.sequenceChecks.Add(1)
+	}
+	if strings.Contains(query.SQL, "set_config('ackafter.shard_locked'") {
+		c.batches.Add(1)
 	}
 }
 
@@ -168,5 +171,34 @@ func TestOwnEventsCheckTheSequencesOnlyBesideABlockedKey(t *testing.T) {
 
 		s.write(app, outbox.Event{Topic: "mail", Key: "blocked", Type: "fails"})
 		require.Positive(s.t, checksOfAnEvent())
+	})
+}
+
+func TestReplicaReadsOnlyCommandsThatNoOtherHasTaken(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		busy := s.replica(1, func(*consumer.Message) error {
+			time.Sleep(4 * time.Second)
+			return nil
+		})
+		s.run(busy)
+		time.Sleep(time.Second)
+		s.write(busy, commands(1, 1, 1)...)
+		time.Sleep(time.Second)
+
+		var counter pollCounter
+		s.cfg.ConfigurePool = func(c *pgxpool.Config) { c.ConnConfig.Tracer = &counter }
+		var handled atomic.Int64
+		s.run(s.replica(1, func(*consumer.Message) error {
+			handled.Add(1)
+			return nil
+		}))
+		time.Sleep(time.Second)
+		require.Positive(s.t, counter.polls.Load())
+		require.Zero(s.t, counter.batches.Load())
+
+		// Some of these share the shard of the first. The busy replica takes only one more.
+		const more = 100
+		s.write(busy, commands(more+1, more+1, 1)[1:]...)
+		s.within(time.Second, &handled, more-1)
 	})
 }
