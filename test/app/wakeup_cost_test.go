@@ -21,7 +21,7 @@ import (
 // pollCounter counts the polls of dispatchers, and some of their other statements.
 type pollCounter struct {
 	statementCounter
-	polls, sequenceChecks, batches atomic.Int64
+	polls, pollRoundTrips, sequenceChecks, batches atomic.Int64
 }
 
 func (*pollCounter) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceBatchStartData) context.Context {
@@ -31,6 +31,9 @@ func (*pollCounter) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.Trac
 func (c *pollCounter) TraceBatchQuery(_ context.Context, _ *pgx.Conn, query pgx.TraceBatchQueryData) {
 	if strings.Contains(query.SQL, "with ordinality as shards") {
 		c.polls.Add(1)
+	}
+	if strings.HasPrefix(query.SQL, "select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'") {
+		c.pollRoundTrips.Add(1)
 	}
 	if strings.Contains(query.SQL, "pg_get_serial_sequence") {
 		c.sequenceChecks.Add(1)
@@ -200,5 +203,28 @@ func TestReplicaReadsOnlyCommandsThatNoOtherHasTaken(t *testing.T) {
 		const more = 100
 		s.write(busy, commands(more+1, more+1, 1)[1:]...)
 		s.within(time.Second, &handled, more-1)
+	})
+}
+
+func TestIdleDispatchersShareTheirPolls(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		var counter pollCounter
+		s.cfg.ConfigurePool = func(c *pgxpool.Config) { c.ConnConfig.Tracer = &counter }
+		var publisher countingPublisher
+		app := s.open()
+		for _, destination := range []string{"mail", "sms", "push"} {
+			app.Publish(&publisher, func(c *outbox.Config) { c.Destination = destination })
+		}
+		s.run(app)
+		time.Sleep(time.Second)
+		s.write(s.open(), outbox.Event{Destination: "sms", Topic: "sms"}) // this shifts the polls of one dispatcher
+		time.Sleep(3 * time.Second)
+		require.EqualValues(s.t, 1, publisher.events.Load())
+
+		counter.polls.Store(0)
+		counter.pollRoundTrips.Store(0)
+		time.Sleep(4 * time.Second)
+		require.InDelta(s.t, 3*20, counter.polls.Load(), 3)
+		require.InDelta(s.t, 20, counter.pollRoundTrips.Load(), 1)
 	})
 }

@@ -1,0 +1,61 @@
+package wakeup_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/stretchr/testify/require"
+
+	"github.com/ackafter/ackafter/internal/postgres/wakeup"
+)
+
+func TestOnlyAnOutageFailsEveryPollOfAGroup(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		err, ofOthers error
+		sends         int64
+	}{
+		"rejected": {err: &pgconn.PgError{}, sends: 4},
+		"stopped":  {err: context.Canceled, sends: 4},
+		"outage":   {err: context.DeadlineExceeded, ofOthers: context.DeadlineExceeded, sends: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				var sends atomic.Int64
+				send := func(adds ...wakeup.AddFunc) error {
+					sends.Add(1)
+					var b pgx.Batch
+					for _, add := range adds {
+						add(&b)
+					}
+					for _, query := range b.QueuedQueries {
+						if query.SQL == "faulty" {
+							return test.err
+						}
+					}
+					return nil
+				}
+				ctx := wakeup.WithHub(t.Context(), new(wakeup.Hub))
+				statements := []string{"faulty", "healthy", "healthy"}
+				var subscriptions []*wakeup.Subscription
+				for _, sql := range statements {
+					subscriptions = append(subscriptions, wakeup.Subscribe(ctx, sql))
+				}
+				errs := make([]error, len(statements))
+				var polling sync.WaitGroup
+				for i, sql := range statements {
+					polling.Go(func() { errs[i] = subscriptions[i].IdlePoll(nil, func(b *pgx.Batch) { b.Queue(sql) }, send) })
+				}
+				polling.Wait()
+				require.Equal(t, []error{test.err, test.ofOthers, test.ofOthers}, errs)
+				require.Equal(t, test.sends, sends.Load())
+			})
+		})
+	}
+}
