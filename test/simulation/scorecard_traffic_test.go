@@ -28,7 +28,8 @@ var errEarly = errors.New("the order does not exist yet")
 type traffic struct {
 	incident
 	broker      *memory.Broker
-	accepted    *pacer // the calls within incident.quota
+	hot         []*memory.Broker // one for each hot key
+	accepted    *pacer           // the calls within incident.quota
 	slowBegins  time.Time
 	faultBegins time.Time
 	faultEnds   time.Time
@@ -58,8 +59,13 @@ func (m trafficMessage) delay() time.Duration {
 
 func newTraffic(i incident) *traffic {
 	now := time.Now()
+	var hot []*memory.Broker
+	for range i.hotKeys {
+		hot = append(hot, memory.New())
+	}
 	return &traffic{
 		incident:    i,
+		hot:         hot,
 		broker:      memory.NewWithConfig(memory.Config{Streams: i.partitions}),
 		accepted:    &pacer{interval: i.quota},
 		slowBegins:  now.Add(trafficWarmUp),
@@ -100,7 +106,11 @@ func (tr *traffic) register() int {
 
 func (tr *traffic) publish() {
 	n := tr.register()
-	tr.broker.Publish(&consumer.Message{
+	broker := tr.broker
+	if index, isHot := tr.hotKeyOf(n); isHot {
+		broker = tr.hot[index]
+	}
+	broker.Publish(&consumer.Message{
 		ID:   strconv.Itoa(n),
 		Key:  []byte(tr.keyOf(n)),
 		Body: []byte("{}"),
@@ -230,4 +240,26 @@ func (tr *traffic) from(n int) []trafficMessage {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	return slices.Clone(tr.messages[n:])
+}
+
+// topic is a source with one partition for each broker.
+type topic []*memory.Broker
+
+type partition struct {
+	consumer.Stream
+	number int
+}
+
+func (p partition) Name() string { return "partition " + strconv.Itoa(p.number) }
+
+func (t topic) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
+	errs := make([]error, len(t))
+	var running sync.WaitGroup
+	for i, b := range t {
+		running.Go(func() {
+			errs[i] = b.Run(ctx, func(ctx context.Context, s consumer.Stream) error { return serve(ctx, partition{s, i}) })
+		})
+	}
+	running.Wait()
+	return errors.Join(errs...)
 }
