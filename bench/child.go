@@ -172,11 +172,15 @@ func (w *work) turnAfterStart(ctx context.Context, size int) (l lap, err error) 
 }
 
 func (w *work) releaseSteadily(ctx context.Context, messages int) error {
-	ticker := time.NewTicker(time.Second / steadyRate)
+	rate, release := steadyRate, func(ctx context.Context) error { return w.release(ctx, 1) }
+	if w.Case.Requests {
+		rate, release = orderRate, w.postOrder
+	}
+	ticker := time.NewTicker(time.Second / time.Duration(rate))
 	defer ticker.Stop()
 	for range messages {
 		<-ticker.C
-		if err := w.release(ctx, 1); err != nil {
+		if err := release(ctx); err != nil {
 			return err
 		}
 	}
