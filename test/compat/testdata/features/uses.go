@@ -31,7 +31,9 @@ func (a app) uses(ctx context.Context) {
 		if m.Attempt > 1 {
 			return nil
 		}
-		must(steps.Do(ctx, store.Of("tickets", m.ID), "charge", func(context.Context, string) (string, error) { return "receipt", nil }))
+		call := func(context.Context, string) (string, error) { return "receipt", nil }
+		// Independent lets the retry skip the call. The dumps up to 435984c0 were written without it.
+		must(steps.Do(ctx, store.Of("tickets", m.ID), "charge", call, steps.Independent()))
 		if m.ID == "abandoned" {
 			return errors.New("sold out")
 		}
