@@ -42,3 +42,12 @@ func SourceOf(ctx context.Context) Source {
 	s, _ := ctx.Value(sourceKey{}).(Source)
 	return s
 }
+
+type bookedKey struct{}
+
+// AsBooked marks ctx for a call of steps.Resolve by an operator who has booked the result by hand. A failed message of
+// the step may then commit without reaching it.
+func AsBooked(ctx context.Context) context.Context { return context.WithValue(ctx, bookedKey{}, true) }
+
+// IsBooked reports whether ctx is from [AsBooked].
+func IsBooked(ctx context.Context) bool { return ctx.Value(bookedKey{}) != nil }
