@@ -2,7 +2,9 @@ package command_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
@@ -25,6 +27,38 @@ func TestSendRefusesAnUnexportedFieldOfAnyType(t *testing.T) {
 	err := pgx.BeginFunc(t.Context(), app.Pool(), func(tx pgx.Tx) error { return review.Send(t.Context(), tx, verdict{"1", true}) })
 	require.ErrorIs(t, err, outbox.ErrInvalid)
 	require.ErrorContains(t, err, "verdict.approved")
+}
+
+// Guarantee: Q3.
+func TestSendRefusesAnIntegerThatItsHandlerWouldGetRounded(t *testing.T) {
+	t.Parallel()
+	app, _ := open(t)
+	type mail struct {
+		User      int64
+		Variables map[string]any
+	}
+	const long = int64(1<<60 + 1)
+	welcome := (&command.Queue{Name: "users"}).Command("welcome", command.NoKey[mail])
+	send := func(variable any) error {
+		return pgx.BeginFunc(t.Context(), app.Pool(), func(tx pgx.Tx) error {
+			return welcome.Send(t.Context(), tx, mail{long, map[string]any{"order": variable}})
+		})
+	}
+	err := send(long)
+	require.ErrorIs(t, err, outbox.ErrInvalid)
+	require.ErrorContains(t, err, "1152921504606846977")
+	for _, exact := range []any{250, int64(1 << 52), 1e18, "1152921504606846977"} {
+		require.NoError(t, send(exact))
+	}
+}
+
+func TestCommandNeedsAValueThatItsHandlerCanDecode(t *testing.T) {
+	t.Parallel()
+	app, _ := open(t)
+	type wait struct{ Delay fmt.Stringer }
+	sleep := (&command.Queue{Name: "waits"}).Command("sleep", command.NoKey[wait])
+	err := pgx.BeginFunc(t.Context(), app.Pool(), func(tx pgx.Tx) error { return sleep.Send(t.Context(), tx, wait{time.Second}) })
+	require.ErrorContains(t, err, "could not decode")
 }
 
 func TestCallWhoseResultWouldLoseAFieldDoesNotStart(t *testing.T) {
