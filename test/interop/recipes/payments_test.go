@@ -163,6 +163,9 @@ func chargeAllWith(store *steps.Store, provider echoProvider) consumer.BatchHand
 		var calls errgroup.Group
 		for i, m := range ms {
 			calls.Go(func() error {
+				if m.Type != "charge" {
+					return consumer.Permanent(fmt.Errorf("no handler for %q", m.Type))
+				}
 				p, err := consumer.DecodeJSON[payment](m)
 				if err != nil {
 					return err
