@@ -82,21 +82,24 @@ func TestCallsShareTheirCrashMarkers(t *testing.T) {
 	})
 }
 
-// A marker that is stored ahead must not hide the crashes of its command.
+// A marker that is stored ahead must not hide the crashes of its command, even beside a command without any.
 //
 // Guarantee: S19.
 func TestSharedMarkerKeepsEarlierCrashes(t *testing.T) {
 	simulate(t, func(s *simulation) {
-		const poison = 8
-		s.leaveMarkers(poison, 5)
+		const poison, healthy = 16, 16
+		s.leaveMarkers(poison+healthy, 5)
 		var handled atomic.Int64
 		app := s.caller(100, &handled, func(context.Context, pgx.Tx, *consumer.Message) {})
+		_, err := app.Pool().Exec(s.t.Context(), fmt.Sprintf(`delete from %[1]s.begun_attempts
+where message_id in (select id from %[1]s.outbox order by mod(seq, 2) limit $1)`, s.cfg.Schema), healthy)
+		require.NoError(s.t, err)
 		s.run(app)
 		time.Sleep(10 * time.Second)
 		var setAside int
 		sql := fmt.Sprintf("select count(*) from %s.failed_messages where reason = 'crash'", s.cfg.Schema)
 		require.NoError(s.t, app.Pool().QueryRow(s.t.Context(), sql).Scan(&setAside))
 		require.Equal(s.t, poison, setAside)
-		require.Zero(s.t, handled.Load())
+		require.EqualValues(s.t, healthy, handled.Load())
 	})
 }

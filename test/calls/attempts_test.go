@@ -33,6 +33,12 @@ func calls(name string, outcome error, options ...steps.Option) attempt {
 	}
 }
 
+// callsInAnotherScope has a step with the name of the others, but with another key.
+func callsInAnotherScope(ctx context.Context, store *steps.Store) error {
+	_, err := steps.Do(ctx, store.Of(subscriber, "another order"), "payout", func(context.Context, string) (string, error) { return "receipt", nil })
+	return err
+}
+
 func undoes(ctx context.Context, store *steps.Store) error {
 	return steps.Undo(ctx, store.FromContext(ctx), "payout", func(context.Context, string, string) error { return nil })
 }
@@ -80,6 +86,7 @@ func TestLaterAttemptMustReachEarlierCalls(t *testing.T) {
 		"unknown outcome":     {[]attempt{calls("payout", errTimeout), skips}, true},
 		"unbooked result":     {[]attempt{calls("payout", nil), skips}, true},
 		"another branch":      {[]attempt{calls("payout", errTimeout), calls("voucher", nil)}, true},
+		"another scope":       {[]attempt{calls("payout", errTimeout), callsInAnotherScope}, true},
 		"Independent removed": {[]attempt{calls("payout", errTimeout, independent), calls("payout", errTimeout), skips}, true},
 		"repeated":            {[]attempt{calls("payout", errTimeout), calls("payout", nil)}, false},
 		"undone":              {[]attempt{calls("payout", nil), undoes}, false},

@@ -2,6 +2,7 @@ package calls
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -161,11 +162,11 @@ func (r *replica) start(h handler, changes ...func(*config)) {
 	})
 }
 
-// send publishes a message whose body is its ID, for each text such as "id" or "id/key".
+// send publishes a message whose body is its ID, for each text such as "id" or "id/key". The default key is its own.
 func (r *replica) send(texts ...string) {
 	for _, text := range texts {
 		id, key, _ := strings.Cut(text, "/")
-		r.source.Publish(&consumer.Message{ID: id, Key: []byte(key), Body: []byte(id)})
+		r.source.Publish(&consumer.Message{ID: id, Key: []byte(cmp.Or(key, "key of "+id)), Body: []byte(id)})
 	}
 }
 
@@ -174,11 +175,25 @@ func (r *replica) step(ctx context.Context) error {
 	return err
 }
 
-// charge is a handler that books its message's body after its step.
+// charge is a handler with a setting and two steps, of which only the second calls the provider. It books its message's
+// body, and checks that the setting and the first result are still those of that message.
 func (r *replica) charge(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
+	if _, err := tx.Exec(ctx, "select set_config('app.message', $1, true)", m.ID); err != nil {
+		return err
+	}
+	quote, err := steps.Do(ctx, r.steps.FromContext(ctx), "quote", func(context.Context, string) (string, error) { return m.ID, nil })
+	if err != nil {
+		return err
+	}
 	if err := r.step(ctx); err != nil {
 		return err
 	}
+	var setting string
+	if err := tx.QueryRow(ctx, "select coalesce(current_setting('app.message', true), '')").Scan(&setting); err != nil {
+		return err
+	}
+	assert.Equal(r.f.t, m.ID, setting, "the setting after the calls")
+	assert.Equal(r.f.t, m.ID, quote, "the result of the first step")
 	return r.f.book(ctx, tx, string(m.Body))
 }
 
@@ -196,8 +211,10 @@ func storedFirst(h handler) handler {
 // awaitWaits waits until attempts have given way to a running call n times.
 func (r *replica) awaitWaits(n int) {
 	r.f.t.Helper()
-	poll.Until(r.f.t, "a copy waits", func() bool { return strings.Count(r.log.String(), slowcall.ErrInCall.Error()) >= n })
+	poll.Until(r.f.t, "a copy waits", func() bool { return r.waits() >= n })
 }
+
+func (r *replica) waits() int { return strings.Count(r.log.String(), slowcall.ErrInCall.Error()) }
 
 // awaitSettled waits until the replica has acknowledged all that it has received.
 func (r *replica) awaitSettled() {

@@ -36,6 +36,7 @@ var mutants = slices.Concat(
 	retriesMutants,
 	serviceMutants,
 	sharingMutants,
+	slipMutants,
 	speedMutants,
 	statusMutants,
 	stepsMutants,

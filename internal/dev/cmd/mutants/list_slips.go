@@ -1,0 +1,17 @@
+package main
+
+// slipMutants are mistakes of one line that only a fixture with several different messages or steps can show.
+var slipMutants = []mutant{
+	{"slips: concurrent calls share their options", "command/call.go",
+		"append(slices.Clip(h.Options),", "append(slices.Grow(h.Options, 0),", "./command", "SpareCapacity"},
+	{"slips: a shared start ignores the standby's warning", "steps/table_group.go",
+		"confirmed(conn, conn.SendBatch(ctx, &b).Close())", "conn.SendBatch(ctx, &b).Close()", "./steps", "UnconfirmedSharedStart"},
+	{"slips: a claim sees only the mark of its last step", "inbox/earlier_steps.go",
+		"c.inCall = c.inCall || ", "c.inCall = ", "./test/calls", "TestCopyWaitsWhileAnyStep"},
+	{"slips: a step of another scope counts as reached", "internal/handlertx/txguard/steps_open.go",
+		"return call.Step == id }", "return call.Step.Name == id.Name }", "./test/calls", "TestLaterAttemptMustReachEarlierCalls/another_scope"},
+	{"slips: shared markers take the crashes of the first command", "consumer/crash_shared.go",
+		"if crashes[i] == 0 {", "if crashes[0] == 0 {", "./test/app", "TestSharedMarkerKeeps"},
+	{"slips: a bulk change takes a message that matches since its selection", "internal/operator/counted.go",
+		"f.LastFailedBefore = now", "_ = now", "./cmd/ackafter", "BeginsToMatch"},
+}
