@@ -23,7 +23,7 @@ const (
 		from ` + notYetDue + ` limit 1000) next
 	where ` + unpaused + ` and (` + failedrow.MayRunAhead + ` or (ahead_of is not null and ` + failedrow.Leased + `)))
 `
-	selectAhead = `select ` + keyHash + `, message_id, size, reason from waiting f
+	selectAhead = `select ` + keyHash + `, message_id, size, reason, ahead_failures from waiting f
 where ` + failedrow.NotLeased + ` and ` + firstOfKey
 
 	// pickAhead is random, so that rows which never succeed cannot hide the others. It prefers the younger ones.
@@ -32,9 +32,9 @@ order by random() * (now() - failed_at) limit $2::text::int`
 )
 
 // afterSuccessSQL lists rows that have not failed within the interval $4, and are younger than $5. The pause grows for a row that
-// has failed after earlier successes, which bounds the calls for a bad message among flaky ones.
+// has failed after more than $6 earlier successes, which bounds the calls for a bad message among flaky ones.
 const afterSuccessSQL = withWaiting + selectAhead + `
-	and last_failed_at < now() - greatest($4::text::interval, ` + aheadPause + ` * 3 ^ least(ahead_failures, 10))
+	and last_failed_at < now() - greatest($4::text::interval, ` + aheadPause + ` * 3 ^ least(greatest(ahead_failures - $6::text::int, 0), 10))
 	and failed_at > now() - $5::text::interval` + pickAhead
 
 // probeSQL lists a row if enough wait, and none of them has been tried for 15 s. After an hour, that grows with the age of
