@@ -81,7 +81,7 @@ func TestNothingIsSentBehindAHiddenRollback(t *testing.T) {
 			_ = sql("select 1; rollback")(ctx, tx)
 			_ = f(ctx, tx)
 			return nil
-		}), message("m1", "x"))
+		}), sample("m1"))
 		require.ErrorIs(t, err, inbox.ErrTransactionEnded, name)
 		b.requireEffects(0)
 	}

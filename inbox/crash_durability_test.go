@@ -36,7 +36,7 @@ func TestOnlyCrashMarkersCommitWithoutAFlush(t *testing.T) {
 				id := fmt.Sprint("m", i)
 				_, err := b.BeginAttempts(b.ctx, subscriber, []string{id}, "runner", false)
 				require.NoError(t, err)
-				_, err = b.process(b.record, message(id, "x"))
+				_, err = b.process(b.record, sample(id))
 				require.NoError(t, err)
 				require.NoError(t, b.EndAttempts(b.ctx, subscriber, []string{id}))
 			}

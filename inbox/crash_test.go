@@ -40,7 +40,7 @@ func TestCrashLoopOutagesAreNoCrash(t *testing.T) {
 		})
 		b.start()
 	}
-	b.broker.Publish(message("m1", "x"))
+	b.broker.Publish(sample("m1"))
 	var before *faultproxy.Proxy
 	for range 6 {
 		var proxy *faultproxy.Proxy
@@ -88,7 +88,7 @@ func TestHandlerThatNeverReturns(t *testing.T) {
 		}
 		return nil
 	}
-	b.broker.Publish(message("hangs", "x"), message("works", "x"))
+	b.broker.Publish(sample("hangs"), sample("works"))
 	for range b.cfg.CrashLimit {
 		runner, err := consumer.New(b.cfg)
 		require.NoError(t, err)
@@ -123,7 +123,7 @@ func TestBatchHandlerThatNeverReturns(t *testing.T) {
 		}
 		return b.record(ctx, tx, ms)
 	})
-	b.broker.Publish(message("m1", "x"), message("m2", "x"), message("m3", "x"), message("m4", "x"), message("hangs", "x"))
+	b.broker.Publish(sample("m1"), sample("m2"), sample("m3"), sample("m4"), sample("hangs"))
 	for _, size := range []int{5, 1} {
 		runner, err := consumer.New(b.cfg)
 		require.NoError(t, err)
@@ -154,7 +154,7 @@ func TestHandlerThatAlwaysEndsItsGoroutine(t *testing.T) {
 		}
 		return nil
 	}
-	b.broker.Publish(message("exits", "x"), message("works", "x"))
+	b.broker.Publish(sample("exits"), sample("works"))
 	for range b.cfg.CrashLimit {
 		runner, err := consumer.New(b.cfg)
 		require.NoError(t, err)
@@ -183,7 +183,7 @@ func TestCrashLoopLostStreamIsNoCrash(t *testing.T) {
 			return ctx.Err()
 		}
 	}
-	b.broker.Publish(message("m1", "x"))
+	b.broker.Publish(sample("m1"))
 	b.start()
 	<-begun
 	b.start()

@@ -25,7 +25,7 @@ import (
 func (b *runnerFixture) requireAtWork(runner *consumer.Runner[pgx.Tx]) {
 	b.t.Helper()
 	for i := range 300 {
-		b.publish(message(fmt.Sprint("new", i), "x"))
+		b.publish(sample(fmt.Sprint("new", i)))
 		require.Equal(b.t, consumer.Running, runner.Health().State)
 	}
 }
@@ -33,14 +33,14 @@ func (b *runnerFixture) requireAtWork(runner *consumer.Runner[pgx.Tx]) {
 // An unreadable row must block neither other retries nor new messages.
 func TestSetAsideUnreadable(t *testing.T) {
 	b := newRunnerFixture(t)
-	b.setAside(failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
 	b.MustExec(t, "alter table %s.failed_messages drop constraint failed_messages_times")
 	b.MustExec(t, "update %s.failed_messages set message_time = 'infinity'")
 	runner, err := consumer.New(b.cfg)
 	require.NoError(t, err)
 	b.run(runner)
 	b.requireAtWork(runner)
-	behind := message("m2", "x")
+	behind := sample("m2")
 	behind.Key = []byte("k")
 	b.setAside(consumer.Failure{Message: behind, Reason: consumer.ReasonBehind, RetryIn: forGood}) // nothing
 	require.Eventually(t, func() bool { return b.Int(t, "select count(*) from %s.failed_messages") == 1 }, waitTimeout, tick)
@@ -66,7 +66,7 @@ func TestSetAsideLockedTable(t *testing.T) {
 	ticks := time.Tick(tick)
 	for n, after := 0, 0; after < 10; n++ { // while the poll waits for the lock, and after it times out
 		<-ticks
-		b.publish(message(fmt.Sprint("m", n), "x"))
+		b.publish(sample(fmt.Sprint("m", n)))
 		require.Equal(t, consumer.Running, runner.Health().State)
 		require.NotContains(t, log.String(), "paused")
 		if strings.Contains(log.String(), "tried again soon") {
@@ -78,7 +78,7 @@ func TestSetAsideLockedTable(t *testing.T) {
 // A row that an operator edits with SQL stays readable.
 func TestSetAsideEditedByHand(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	m := message("m1", "x")
+	m := sample("m1")
 	m.Headers = consumer.Headers{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}}
 	b.setAside(failure(m, 0))
 	for _, edit := range []string{
@@ -194,7 +194,7 @@ func TestSetAsideIsReportedAfterLostResponse(t *testing.T) {
 	told := make(chan string, 2)
 	b.cfg.OnSetAside = func(_ context.Context, f consumer.Failure) { told <- f.Message.ID }
 	stop := b.start()
-	b.publish(message("m1", "x"))
+	b.publish(sample("m1"))
 	<-(<-traps).Sprung()
 	b.requireAside(1)
 	stop()
@@ -212,7 +212,7 @@ func TestSetAsideWithAnyTime(t *testing.T) {
 		time.Date(-4713, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(-4712, 1, 1, 0, 0, 0, 0, time.UTC),
 	}
 	for i, at := range times {
-		m := message(fmt.Sprint("m", i), "x")
+		m := sample(fmt.Sprint("m", i))
 		m.Time = at
 		b.setAside(failure(m, 0))
 	}
@@ -227,7 +227,7 @@ func TestSetAsideWithAnyTime(t *testing.T) {
 func TestSetAsideThatIsNotStored(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.keepsRows("insert")
-	_, err := b.SetAside(b.ctx, subscriber, failure(message("m1", "x"), 0))
+	_, err := b.SetAside(b.ctx, subscriber, failure(sample("m1"), 0))
 	require.Error(t, err)
 	require.Zero(t, b.Processed(t))
 }
@@ -236,7 +236,7 @@ func TestSetAsideThatIsNotStored(t *testing.T) {
 func TestFinalFailureIsReportedAfterLostResponse(t *testing.T) {
 	b, told := newLostResponseFixture(t)
 	stop := b.start()
-	b.publish(message("m1", "x"))
+	b.publish(sample("m1"))
 	require.Eventually(t, func() bool {
 		return b.Int(t, "select count(*) from %s.failed_messages where attempts = 2 and next_attempt_at is null") == 1
 	}, waitTimeout, tick)
@@ -258,7 +258,7 @@ func TestDeadLetterIsReportedAfterLostResponse(t *testing.T) {
 	dead := deadLetters{make(chan string, 10)}
 	b.cfg.DeadLetter = dead
 	stop := b.start()
-	b.publish(message("m1", "x"))
+	b.publish(sample("m1"))
 	<-dead.published
 	require.Eventually(t, func() bool { return b.Int(t, "select count(*) from %s.failed_messages") == 0 }, waitTimeout, tick)
 	stop()
@@ -295,7 +295,7 @@ func TestSkipUnknownKeepsSanitizedType(t *testing.T) {
 		},
 		Unknown: consumer.SkipUnknown,
 	}
-	m := message("m1", "x")
+	m := sample("m1")
 	m.Type = "bezahlt/f\xfcr"
 	b.setAside(failure(m, 0))
 	_, err := stubinbox.RetryOne(b.ctx, b.Inbox, subscriber, func(ctx context.Context, tx pgx.Tx, f consumer.Failure) error {

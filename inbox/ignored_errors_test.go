@@ -31,7 +31,7 @@ func TestLostConnectionSwallowedIsNoOutage(t *testing.T) {
 		_, err := b.process(b.do(func(ctx context.Context, tx pgx.Tx) error {
 			tooSlow(ctx, tx)
 			return next(ctx, tx)
-		}), message("m1", "x"))
+		}), sample("m1"))
 		require.Error(t, err, name)
 		require.NotErrorIs(t, err, consumer.ErrOutage, name)
 		b.requireEffects(0)
@@ -69,7 +69,7 @@ func TestContentionInASavepoint(t *testing.T) {
 	require.NoError(t, update(b.ctx, competitor))
 	_, err = b.process(b.do(func(ctx context.Context, tx pgx.Tx) error {
 		return pgx.BeginFunc(ctx, tx, func(savepoint pgx.Tx) error { return update(ctx, savepoint) })
-	}), message("m1", "x"))
+	}), sample("m1"))
 	require.ErrorIs(t, err, consumer.ErrContention)
 	b.requireEffects(0)
 }

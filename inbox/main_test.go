@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -98,11 +100,33 @@ func message(id, body string) *consumer.Message {
 	return m
 }
 
+// sampleHeader has the ID of a sample.
+const sampleHeader = "sample-of"
+
+// sample returns a message whose body and header name its ID, so that checkSample notices the content of another message.
+// A test that changes the ID or the body uses message instead.
+func sample(id string) *consumer.Message {
+	m := message(id, sampleBody(id))
+	m.Headers = consumer.Headers{{Key: sampleHeader, Value: []byte(id)}}
+	return m
+}
+
+func sampleBody(id string) string { return id + " is the ID of this sample" }
+
+// checkSample fails the test if m has a part of a sample, but not the whole of its own.
+func checkSample(t testing.TB, m *consumer.Message) {
+	if of, ok := m.Headers.Lookup(sampleHeader); ok || strings.HasSuffix(string(m.Body), sampleBody("")) {
+		assert.Equal(t, m.ID, string(of), "the header")
+		assert.Equal(t, sampleBody(m.ID), string(m.Body))
+	}
+}
+
 type apply = func(ctx context.Context, tx pgx.Tx, fresh []*consumer.Message) error
 
 // record is a handler that has an effect for each message.
 func (b *fixture) record(ctx context.Context, tx pgx.Tx, fresh []*consumer.Message) error {
 	for _, m := range fresh {
+		checkSample(b.t, m)
 		if _, err := tx.Exec(ctx, b.SQL("insert into %s.effects values ($1)"), m.ID); err != nil {
 			return err
 		}

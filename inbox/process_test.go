@@ -53,12 +53,12 @@ func TestMismatch(t *testing.T) {
 
 func TestBatch(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	_, err := b.process(b.record, message("old", "x"), message("taken", "x"))
+	_, err := b.process(b.record, sample("old"), sample("taken"))
 	require.NoError(t, err)
 
 	var order []string
 	batch := []*consumer.Message{
-		message("z", "1"), message("old", "x"), message("a", "2"), message("z", "1"),
+		message("z", "1"), sample("old"), message("a", "2"), message("z", "1"),
 		message("taken", "other"), message("a", "other"), message("m", ""),
 	}
 	got, err := b.process(func(ctx context.Context, tx pgx.Tx, fresh []*consumer.Message) error {
@@ -76,12 +76,12 @@ func TestBatch(t *testing.T) {
 
 func TestNothingNewDoesNotCallApply(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	_, err := b.process(b.record, message("m1", "x"), message("m2", "x"))
+	_, err := b.process(b.record, sample("m1"), sample("m2"))
 	require.NoError(t, err)
 	got, err := b.process(func(context.Context, pgx.Tx, []*consumer.Message) error {
 		t.Error("called")
 		return nil
-	}, message("m2", "x"), message("m1", "x"))
+	}, sample("m2"), sample("m1"))
 	require.NoError(t, err)
 	require.Equal(t, verdicts(consumer.Duplicate, consumer.Duplicate), got)
 
@@ -97,7 +97,7 @@ func TestFailureLeavesNoTrace(t *testing.T) {
 		require.NoError(t, b.record(ctx, tx, fresh))
 		return errHandler
 	}
-	_, err := b.process(fail, message("m1", "x"), message("m2", "x"))
+	_, err := b.process(fail, sample("m1"), sample("m2"))
 	require.ErrorIs(t, err, errHandler)
 	require.NotErrorIs(t, err, consumer.ErrOutage)
 	b.requireEffects(0)
@@ -106,12 +106,12 @@ func TestFailureLeavesNoTrace(t *testing.T) {
 		_, _ = b.process(func(ctx context.Context, tx pgx.Tx, fresh []*consumer.Message) error {
 			require.NoError(t, b.record(ctx, tx, fresh))
 			panic("oh")
-		}, message("m1", "x"))
+		}, sample("m1"))
 	})
 	b.requireEffects(0)
 	b.requireIdle()
 
-	_, err = b.process(b.record, message("m1", "x"), message("m2", "x"))
+	_, err = b.process(b.record, sample("m1"), sample("m2"))
 	require.NoError(t, err)
 	b.requireEffects(2)
 }
@@ -120,13 +120,13 @@ func TestFailureLeavesNoTrace(t *testing.T) {
 func TestProcessRefusesWhatCannotBeStored(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	for _, bad := range []*consumer.Message{
-		message("", "x"), message("a\x00", "x"), {ID: "m1", Hash: []byte("short")},
+		sample(""), sample("a\x00"), {ID: "m1", Hash: []byte("short")},
 	} {
-		_, err := b.process(b.record, message("good", "x"), bad)
+		_, err := b.process(b.record, sample("good"), bad)
 		require.Error(t, err)
 		require.NotErrorIs(t, err, consumer.ErrOutage)
 	}
-	_, err := b.Process(b.ctx, "", []*consumer.Message{message("m1", "x")}, b.record)
+	_, err := b.Process(b.ctx, "", []*consumer.Message{sample("m1")}, b.record)
 	require.ErrorContains(t, err, "subscriber")
 	require.NotErrorIs(t, err, consumer.ErrOutage)
 	b.requireEffects(0)
@@ -143,7 +143,7 @@ func TestIDs(t *testing.T) {
 	ms := make([]*consumer.Message, len(ids))
 	for i, id := range ids {
 		require.NoError(t, consumer.CheckID(id))
-		ms[i] = message(id, "x")
+		ms[i] = sample(id)
 	}
 	for range 2 {
 		_, err := b.process(b.record, ms...)

@@ -49,7 +49,7 @@ func TestFailedCommitDuringRecoveryKeepsOrder(t *testing.T) {
 		return b.Int(t, "select attempts from %s.failed_messages where message_id = '12'") > 0
 	}, waitTimeout, tick)
 	// The poller finds this retry only when it has finished the messages that it had planned.
-	b.setAside(failure(message("30", "x"), 0))
+	b.setAside(failure(sample("30"), 0))
 	require.Eventually(t, func() bool { return b.Int(t, "select count(*) from %s.ordered where i = 30") == 1 }, waitTimeout, tick)
 	require.Equal(t, 12, b.Int(t, "select count(*) from %s.ordered where key = 'k0'"))
 }

@@ -15,7 +15,7 @@ import (
 
 func TestRemovalSparesOtherRecords(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
 	b.MustExec(t, "insert into %s.processed_messages (subscriber_id, message_id) values ('other', 'm1'), ($1, 'm2')", subscriber)
 	_, _ = stubinbox.RetryOne(b.ctx, b.Inbox, subscriber,
 		func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
@@ -30,13 +30,13 @@ func TestRemovalSparesOtherRecords(t *testing.T) {
 // Claim may replace a copy of its message that only waits behind its key, but no other row.
 func TestClaimOfADuplicateDeletesNoMessage(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("m1", "x"), 0))
-	b.setAside(failure(message("m2", "x"), 0))
-	_, err := b.SetAside(b.ctx, "other", failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
+	b.setAside(failure(sample("m2"), 0))
+	_, err := b.SetAside(b.ctx, "other", failure(sample("m1"), 0))
 	require.NoError(t, err)
 	b.MustExec(t, "update %s.failed_messages set reason = 'behind' where subscriber_id = 'other' or message_id = 'm2'")
 	require.NoError(t, pgx.BeginFunc(b.ctx, b.DB, func(tx pgx.Tx) error {
-		verdict, err := b.Claim(b.ctx, tx, subscriber, message("m1", "x"))
+		verdict, err := b.Claim(b.ctx, tx, subscriber, sample("m1"))
 		require.Equal(t, consumer.Duplicate, verdict)
 		return err
 	}))

@@ -28,7 +28,7 @@ func TestBatchBehindAPoolerIdentifiesItsServerOnce(t *testing.T) {
 
 	ms := make([]*consumer.Message, 100)
 	for i := range ms {
-		ms[i] = message(fmt.Sprint("m", i), "x")
+		ms[i] = sample(fmt.Sprint("m", i))
 	}
 	nothing := func(context.Context, pgx.Tx, []*consumer.Message) error { return nil }
 	_, err = b.inboxOn(pc, inbox.Config{}).Process(replay.WithStoredSource(b.ctx), subscriber, ms, nothing)

@@ -26,7 +26,7 @@ func TestReplay(t *testing.T) {
 				b := newFixture(t, inbox.Config{})
 				var ms []*consumer.Message
 				for i := range 6 * size {
-					ms = append(ms, message(fmt.Sprint("m", i), "x"))
+					ms = append(ms, sample(fmt.Sprint("m", i)))
 				}
 				_, err := b.process(b.record, ms[:firstNew]...)
 				require.NoError(t, err)
@@ -71,7 +71,7 @@ func (b *fixture) countInserts() {
 // A missing record may belong to a concurrent transaction, which the claim must wait for.
 func TestReplayWaitsForConcurrentClaim(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	old := []*consumer.Message{message("a", "x"), message("b", "x")}
+	old := []*consumer.Message{sample("a"), sample("b")}
 	_, err := b.process(b.record, old...)
 	require.NoError(t, err)
 	s := b.session()
@@ -81,10 +81,10 @@ func TestReplayWaitsForConcurrentClaim(t *testing.T) {
 	release := make(chan struct{})
 	letGo := sync.OnceFunc(func() { close(release) })
 	defer letGo()
-	competitor := b.held(release, nil, message("c", "x"))
+	competitor := b.held(release, nil, sample("c"))
 	replay := make(chan processResult, 1)
 	go func() {
-		got, err := s.Process(b.ctx, []*consumer.Message{message("c", "x")}, b.record, nil, unordered)
+		got, err := s.Process(b.ctx, []*consumer.Message{sample("c")}, b.record, nil, unordered)
 		replay <- processResult{got, err}
 	}()
 	b.waiting(1)
@@ -98,7 +98,7 @@ func TestReplayWaitsForConcurrentClaim(t *testing.T) {
 func TestReplayWaitsForConcurrentDelete(t *testing.T) {
 	for _, replay := range []bool{false, true} {
 		b := fixtureOn(t, pgtest.New(t), inbox.Config{})
-		old := []*consumer.Message{message("a", "x"), message("b", "x")}
+		old := []*consumer.Message{sample("a"), sample("b")}
 		_, err := b.process(b.record, old...)
 		require.NoError(t, err)
 		s := b.session()
@@ -136,7 +136,7 @@ func TestReplayOnAReadOnlyServer(t *testing.T) {
 	in, err := inbox.NewWithConfig(pool, inbox.Config{Schema: b.Schema})
 	require.NoError(t, err)
 
-	old := []*consumer.Message{message("a", "x"), message("b", "x")}
+	old := []*consumer.Message{sample("a"), sample("b")}
 	_, err = b.process(b.record, old...)
 	require.NoError(t, err)
 

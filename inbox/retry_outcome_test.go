@@ -29,7 +29,7 @@ func TestRetryNamesWhatItHasCommitted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newFixture(t, inbox.Config{})
-			b.setAside(failure(message("m1", "x"), 0))
+			b.setAside(failure(sample("m1"), 0))
 			b.MustExec(t, "alter table %s.failed_messages add check ("+c.constraint+")")
 			res := b.RetrySession(subscriber, stubinbox.Poller{}).Retry(b.ctx, recovery.Limits{},
 				func(context.Context, pgx.Tx, []consumer.Failure) error { return errHandler }, again)
@@ -44,7 +44,7 @@ func TestRetryNamesWhatItHasCommitted(t *testing.T) {
 func TestFailedBatchOfRetriesRunsOnlyTheBlamedMessageAlone(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	for i := range 8 {
-		b.setAside(failure(message(fmt.Sprint("m", i), "x"), 0))
+		b.setAside(failure(sample(fmt.Sprint("m", i)), 0))
 	}
 	for range 4 { // each has a lease, and together they indicate a backlog
 		_, err := b.retry(succeed)

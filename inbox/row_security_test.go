@@ -20,7 +20,7 @@ func TestRowSecurityThatHidesFailuresPausesTheWorker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newRunnerFixture(t)
 			worker := b.asWorkerWithPolicies()
-			b.setAside(failure(message("stored", "x"), time.Hour))
+			b.setAside(failure(sample("stored"), time.Hour))
 			b.MustExec(t, change)
 			require.ErrorContains(t, worker.Check(b.ctx, plan), "row-level security hides")
 			_, err := worker.Process(b.ctx, subscriber, numbered(1), b.record)
@@ -37,7 +37,7 @@ func TestRowSecurityEnabledUnderARunningWorker(t *testing.T) {
 	b := newRunnerFixture(t)
 	b.cfg.Inbox = b.asWorkerWithPolicies()
 	b.cfg.Probe = consumer.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond}
-	b.setAside(failure(message("stored", "x"), time.Hour))
+	b.setAside(failure(sample("stored"), time.Hour))
 	runner, err := consumer.New(b.cfg)
 	require.NoError(t, err)
 	b.run(runner)
@@ -53,13 +53,13 @@ func TestRowSecurityEnabledUnderARunningWorker(t *testing.T) {
 func TestRowSecurityMayHideOtherSubscribers(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	worker := b.asWorkerWithPolicies()
-	b.setAside(failure(message("own", "x"), time.Hour))
-	_, err := b.SetAside(b.ctx, "other", failure(message("foreign", "x"), time.Hour))
+	b.setAside(failure(sample("own"), time.Hour))
+	_, err := b.SetAside(b.ctx, "other", failure(sample("foreign"), time.Hour))
 	require.NoError(t, err)
 	b.MustExec(t, "alter policy s on %s.failed_messages using (subscriber_id = '"+subscriber+"'); analyze %s.failed_messages")
 
 	require.NoError(t, worker.Check(b.ctx, plan))
 
-	_, err = worker.SetAside(b.ctx, "other", failure(message("invisible", "x"), 0))
+	_, err = worker.SetAside(b.ctx, "other", failure(sample("invisible"), 0))
 	require.ErrorIs(t, err, consumer.ErrRefused, "the message must stay with the broker")
 }

@@ -39,7 +39,7 @@ func TestCancelledWaitForAStandbyIsNoConfirmation(t *testing.T) {
 	for _, as := range []string{"new", "a duplicate"} {
 		done := make(chan error, 1)
 		go func() {
-			_, err := b.process(b.record, message("m1", "x"))
+			_, err := b.process(b.record, sample("m1"))
 			done <- err
 		}()
 		require.Eventually(t, func() bool {
@@ -60,7 +60,7 @@ func TestDeadLetterOutlastsTheLimitsOfTheServer(t *testing.T) {
 	b.cfg.DeadLetter, b.cfg.Attempts, b.cfg.HandlerTimeout = dead, 1, time.Second
 	b.handle = func(context.Context, pgx.Tx, *consumer.Message) error { return errHandler }
 	b.start()
-	b.publish(message("m1", "x"))
+	b.publish(sample("m1"))
 	require.Eventually(t, func() bool { return b.Processed(t) == 0 }, waitTimeout, 50*time.Millisecond)
 	require.EqualValues(t, 1, dead.n.Load())
 }
@@ -82,7 +82,7 @@ func TestQueueOfANameThatOnlyPgxKnows(t *testing.T) {
 	_, err := b.process(func(_ context.Context, tx pgx.Tx, ms []*consumer.Message) error {
 		inbox.Queue(tx, "record", ms[0].ID)
 		return nil
-	}, message("m1", "x"))
+	}, sample("m1"))
 	require.NoError(t, err)
 	b.requireEffects(1)
 }
@@ -97,7 +97,7 @@ func TestHashPartitionsOfTheGuide(t *testing.T) {
 		return nil
 	}
 	stop := b.start()
-	b.publish(message("a", "x"), message("b", "fails"))
+	b.publish(sample("a"), message("b", "fails"))
 	stop()
 
 	guide, err := os.ReadFile("../docs/scaling.md")
@@ -107,7 +107,7 @@ func TestHashPartitionsOfTheGuide(t *testing.T) {
 	require.NoError(t, err)
 
 	b.start()
-	b.publish(message("a", "x"), message("b", "fails"), message("c", "x"), message("d", "fails"), message("c", "x"))
+	b.publish(sample("a"), message("b", "fails"), sample("c"), message("d", "fails"), sample("c"))
 	require.Equal(t, 8, b.Int(t, "select count(*) from pg_partition_tree($1::text::regclass) where isleaf", b.Table("processed_messages")))
 	_, err = b.Pool.Exec(b.ctx, b.SQL("delete from %s.processed_messages"))
 	require.ErrorContains(t, err, "foreign key")

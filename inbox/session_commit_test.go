@@ -31,7 +31,7 @@ func TestTransientErrorOfTheCommitIsReturned(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newFixture(t, inbox.Config{})
 			b.onCommit("effects", "raise sqlstate '"+code+"'")
-			_, err := b.process(b.record, message("m1", "x"))
+			_, err := b.process(b.record, sample("m1"))
 			require.ErrorContains(t, err, code)
 			b.requireEffects(0)
 		})
@@ -45,9 +45,9 @@ func TestCommitThatIsLostInTransitIsAnError(t *testing.T) {
 	session := b.inboxThrough(url).Session(subscriber)
 	defer session.Close(b.ctx)
 	// A connection's first commit follows a check of the layout, which would get the error instead.
-	_, err := session.Process(b.ctx, []*consumer.Message{message("first", "x")}, b.record, nil, unordered)
+	_, err := session.Process(b.ctx, []*consumer.Message{sample("first")}, b.record, nil, unordered)
 	require.NoError(t, err)
-	_, err = session.Process(b.ctx, []*consumer.Message{message("lost", "x")}, b.do(func(context.Context, pgx.Tx) error {
+	_, err = session.Process(b.ctx, []*consumer.Message{sample("lost")}, b.do(func(context.Context, pgx.Tx) error {
 		proxy.Cut()
 		return nil
 	}), nil, unordered)

@@ -89,9 +89,9 @@ func TestSetAsideKeepsTheMessage(t *testing.T) {
 
 func TestSetAsideOfAMessageThatWasProcessed(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	_, err := b.process(b.record, message("m1", "x"))
+	_, err := b.process(b.record, sample("m1"))
 	require.NoError(t, err)
-	require.Equal(t, consumer.Duplicate, b.setAside(failure(message("m1", "x"), 0)))
+	require.Equal(t, consumer.Duplicate, b.setAside(failure(sample("m1"), 0)))
 	b.requireAside(0)
 }
 
@@ -117,18 +117,18 @@ func TestSetAsideNilAndEmpty(t *testing.T) {
 
 func TestSetAsideIsRetriedWhenDue(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("later", "x"), time.Hour))
-	b.setAside(failure(message("never", "x"), forGood))
+	b.setAside(failure(sample("later"), time.Hour))
+	b.setAside(failure(sample("never"), forGood))
 	f, err := b.retry(succeed)
 	require.NoError(t, err)
 	require.Nil(t, f)
-	_, err = b.SetAside(b.ctx, "shipping", failure(message("m1", "x"), 0))
+	_, err = b.SetAside(b.ctx, "shipping", failure(sample("m1"), 0))
 	require.NoError(t, err)
 	f, err = b.retry(succeed)
 	require.NoError(t, err)
 	require.Nil(t, f, "another subscriber's")
 
-	b.setAside(failure(message("due", "x"), 0))
+	b.setAside(failure(sample("due"), 0))
 	f, err = b.retry(succeed)
 	require.NoError(t, err)
 	require.Equal(t, "due", f.Message.ID)
@@ -158,7 +158,7 @@ func TestSetAsideFailsAgain(t *testing.T) {
 				b.MustExec(t, "create table %s.child (id int references %s.parent deferrable initially deferred)")
 				f = sql("insert into " + b.SQL("%s.child") + " values (1)")
 			}
-			b.setAside(failure(message("m1", "x"), 0))
+			b.setAside(failure(sample("m1"), 0))
 			got, err := b.retry(f)
 			require.Error(t, err)
 			require.Equal(t, 4, got.Attempts)
@@ -176,7 +176,7 @@ func TestSetAsideFailsAgain(t *testing.T) {
 // A commit by SQL is not sent.
 func TestSetAsideEndedByCommitIsCounted(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
 	_, err := b.retry(sql("commit", "begin"))
 	require.ErrorIs(t, err, inbox.ErrTransactionEnded)
 	b.requireAside(1)
@@ -186,7 +186,7 @@ func TestSetAsideEndedByCommitIsCounted(t *testing.T) {
 // A hidden COMMIT also commits the removal of the message, so the effect is not repeated.
 func TestSetAsideHiddenCommitTakesEffectOnce(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
 	_, err := b.retry(sql("select 1; commit; begin"))
 	require.ErrorIs(t, err, inbox.ErrTransactionEnded)
 	b.requireAside(0)
@@ -199,7 +199,7 @@ func TestSetAsideHiddenCommitTakesEffectOnce(t *testing.T) {
 
 func TestSetAsidePanicLeavesNoTrace(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
 	require.Panics(t, func() {
 		_, _ = b.retry(func(context.Context, pgx.Tx) error { panic("no") })
 	})
@@ -211,7 +211,7 @@ func TestSetAsidePanicLeavesNoTrace(t *testing.T) {
 // The runner can decline to count an attempt, as after an outage or shutdown.
 func TestSetAsideNotCounted(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
 	_, err := stubinbox.RetryOne(b.ctx, b.Inbox, subscriber, func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
 		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
 	require.ErrorIs(t, err, errHandler)
@@ -223,7 +223,7 @@ func TestConcurrentRetriesRunEachMessageOnce(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	const messages, workers = 40, 4
 	for i := range messages {
-		b.setAside(failure(message(fmt.Sprint("m", i), "x"), 0))
+		b.setAside(failure(sample(fmt.Sprint("m", i)), 0))
 	}
 	together := make(chan struct{})
 	var inside atomic.Int32
@@ -255,7 +255,7 @@ func TestConcurrentRetriesRunEachMessageOnce(t *testing.T) {
 // Retention must not delete the record of a message that will be retried.
 func TestSetAsideKeepsItsRow(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
 	_, err := b.Pool.Exec(b.ctx, b.SQL("delete from %s.processed_messages"))
 	require.ErrorContains(t, err, "failed_messages_processed")
 }
@@ -263,7 +263,7 @@ func TestSetAsideKeepsItsRow(t *testing.T) {
 // Kafka keys can exceed the size limit of a PostgreSQL index.
 func TestSetAsideWithALongKey(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	m := message("m1", "x")
+	m := sample("m1")
 	m.Key = make([]byte, 100_000)
 	_, _ = rand.Read(m.Key)
 	b.setAside(failure(m, 0))
@@ -275,7 +275,7 @@ func TestSetAsideWithALongKey(t *testing.T) {
 // An outage during a retry must not count as a crash.
 func TestSetAsideOutageIsNoCrash(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
-	b.setAside(failure(message("m1", "x"), 0))
+	b.setAside(failure(sample("m1"), 0))
 	proxy, through := faultproxy.InFrontOf(t, pgtest.URL(t))
 	pool := pgtest.Pool(t, through)
 	defer pool.Close()
@@ -423,7 +423,7 @@ func TestSetAsideWithTheBatchRevokesTransaction(t *testing.T) {
 		_, err := left.Exec(ctx, insert)
 		require.ErrorIs(t, err, pgx.ErrTxClosed)
 		return b.record(ctx, txguard.ControlOf(tx).For(fresh[1]), fresh[1:])
-	}, message("m1", "x"), message("m2", "x"))
+	}, sample("m1"), sample("m2"))
 	require.NoError(t, err)
 	require.Equal(t, verdicts(consumer.SetAside, consumer.Processed), vs)
 	b.requireChanges(1)
@@ -492,7 +492,7 @@ func TestSetAsideUnderLoad(t *testing.T) {
 			b.cfg.Source = redeliveringSource{b.broker, func(m *consumer.Message) bool { return m.ID == "again" }}
 			var n atomic.Int64
 			var enough atomic.Bool
-			publish := func() { b.broker.Publish(message(fmt.Sprint("m", n.Add(1)), "x")) }
+			publish := func() { b.broker.Publish(sample(fmt.Sprint("m", n.Add(1)))) }
 			b.handle = func(_ context.Context, _ pgx.Tx, m *consumer.Message) error {
 				if m.ID == "bad" {
 					return consumer.Permanent(errHandler)
@@ -502,7 +502,7 @@ func TestSetAsideUnderLoad(t *testing.T) {
 				}
 				return nil
 			}
-			b.broker.Publish(message("bad", "x"), message("again", "x"))
+			b.broker.Publish(sample("bad"), sample("again"))
 			for range 1000 {
 				publish()
 			}

@@ -56,12 +56,12 @@ func testStandby(ctx context.Context, t *testing.T, db *pgtest.DB, cancels bool)
 	require.Eventually(t, func() bool {
 		n++
 		id = fmt.Sprint("m", n)
-		_, err := b.process(b.record, message(id, "x"))
+		_, err := b.process(b.record, sample(id))
 		return errors.Is(err, consumer.ErrOutcomeUnknown)
 	}, waitTimeout, tick)
 	require.Eventually(t, func() bool { return b.Processed(t) == n }, waitTimeout, tick,
 		"PostgreSQL did not give up the wait, so that this test shows nothing")
-	_, err := b.process(b.record, message(id, "x"))
+	_, err := b.process(b.record, sample(id))
 	require.ErrorIs(t, err, consumer.ErrOutage, "counted as processed, but is on one machine only")
 	if !cancels {
 		limited, cancel := context.WithTimeout(ctx, time.Second)
@@ -73,7 +73,7 @@ func testStandby(ctx context.Context, t *testing.T, db *pgtest.DB, cancels bool)
 	awaitStandby("")
 	var got []consumer.Verdict
 	require.Eventually(t, func() bool {
-		got, err = b.process(b.record, message(id, "x"))
+		got, err = b.process(b.record, sample(id))
 		return err == nil
 	}, waitTimeout, tick)
 	require.Equal(t, verdicts(consumer.Duplicate), got)

@@ -94,7 +94,7 @@ func TestStrictTxReportsCanceledStatements(t *testing.T) {
 	} {
 		_, err := b.process(b.do(func(ctx context.Context, tx pgx.Tx) error {
 			return inbox.WithSQL(ctx, tx, func(tx *stdsql.Tx) error { run(&inbox.StrictTx{Tx: tx}); return nil })
-		}), message("m1", "x"))
+		}), sample("m1"))
 		require.ErrorIs(t, err, inbox.ErrSQLFailed, name)
 		require.ErrorIs(t, err, context.Canceled, name)
 	}

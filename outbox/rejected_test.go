@@ -40,6 +40,7 @@ func TestEventHoldsItsKeyUntilItIsRepaired(t *testing.T) {
 	for name, err := range map[string]error{"rejected": brokers.Rejected(errors.New("too large")), "failed": errors.New("no such topic")} {
 		t.Run(name, func(t *testing.T) {
 			s := newFixture(t)
+			s.editsEvents = true
 			s.failWith(failingBody("created", err))
 			s.write(slices.Concat(lane("orders", "created", "paid"), lane("mail", "other"))...)
 			s.dispatch(outbox.Config{})

@@ -37,6 +37,7 @@ func TestFailingEventBlocksOnlyItsKey(t *testing.T) {
 
 func TestSetAsideAfterTheLastAttemptAndEdited(t *testing.T) {
 	s := newFixture(t)
+	s.editsEvents = true
 	s.failWith(func(m *consumer.Message) error {
 		if string(m.Body) == "bad" {
 			return errors.New("unreadable")

@@ -20,6 +20,7 @@ func largeLane() []outbox.Event {
 	events := lane("t", numbers(13)...)
 	for i := range events {
 		events[i].Body = bytes.Repeat([]byte("x"), 1<<20)
+		events[i].Headers = nil // see laneHeader
 	}
 	return events
 }
