@@ -163,7 +163,7 @@ func TestNamedPackagesExist(t *testing.T) {
 
 func TestHeavyPackagesRunOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		jobs := []job{{dir: "a"}, {dir: "test/docs"}, {dir: "b"}, {dir: "test/e2e"}, {dir: "c"}, {dir: "inbox"}, {dir: "d"}}
+		jobs := []job{{dir: "a"}, {dir: "test/docs"}, {dir: "b"}, {dir: "test/e2e"}, {dir: "c"}, {dir: "test/inbox"}, {dir: "d"}}
 		var mu sync.Mutex
 		began := time.Now()
 		starts := map[time.Duration][]string{}
@@ -173,7 +173,7 @@ func TestHeavyPackagesRunOneAtATime(t *testing.T) {
 			mu.Unlock()
 			time.Sleep(time.Second)
 		})
-		require.ElementsMatch(t, []string{"test/e2e", "inbox", "a"}, starts[0])
+		require.ElementsMatch(t, []string{"test/e2e", "test/inbox", "a"}, starts[0])
 		require.ElementsMatch(t, []string{"test/docs", "b", "c"}, starts[time.Second])
 		require.ElementsMatch(t, []string{"d"}, starts[2*time.Second])
 	})

@@ -40,7 +40,7 @@ func TestAFailureReachesThePage(t *testing.T) {
 
 func TestTargetsHaveRowsAndPackages(t *testing.T) {
 	t.Chdir("../../../..")
-	require.Subset(t, databasePackages(), []string{"failures", "inbox", "migrations", "outbox"})
+	require.Subset(t, databasePackages(), []string{"failures", "inbox", "migrations", "outbox", "test/inbox", "test/outbox"})
 	page, err := os.ReadFile("internal/dev/cmd/versions/README.md")
 	require.NoError(t, err)
 	for _, target := range targets() {

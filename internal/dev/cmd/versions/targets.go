@@ -52,7 +52,11 @@ func targets() []target {
 
 // databasePackages returns the packages at the top of the root module whose tests use PostgreSQL.
 func databasePackages() (dirs []string) {
-	files, _ := filepath.Glob("*/*_test.go") // the pattern is well formed
+	var files []string
+	for _, pattern := range []string{"*", "*box/internal/*", "test/*box"} {
+		matches, _ := filepath.Glob(pattern + "/*_test.go") // the patterns are well formed
+		files = append(files, matches...)
+	}
 	uses := regexp.MustCompile(`internal/dev/testutil/pgtest"|servers\.DatabaseURL`)
 	for _, file := range files {
 		dir := filepath.Dir(file)

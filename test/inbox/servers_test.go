@@ -100,7 +100,7 @@ func TestHashPartitionsOfTheGuide(t *testing.T) {
 	b.publish(sample("a"), message("b", "fails"))
 	stop()
 
-	guide, err := os.ReadFile("../docs/scaling.md")
+	guide, err := os.ReadFile("../../docs/scaling.md")
 	require.NoError(t, err)
 	sql := regexp.MustCompile("(?s)## Hash partitions.*?```sql\n(.*?)```").FindStringSubmatch(string(guide))[1]
 	_, err = b.Pool.Exec(b.ctx, strings.NewReplacer("ackafter", b.Schema, "to worker", "to current_user").Replace(sql))
