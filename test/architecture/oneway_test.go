@@ -39,13 +39,13 @@ var ownedJobs = []struct {
 		examples: []string{`b.Queue("begin isolation level read committed")`, `pgx.BeginFunc(ctx, conn, f)`, `pool.BeginTx(ctx, pgx.TxOptions{})`},
 	},
 	{
-		owners:   "brokers/nats/takeover.go outbox/shard_reader.go", // each says why
+		owners:   "brokers/nats/takeover.go outbox/internal/dispatch/read_plan.go", // each says why
 		pattern:  `(?i)(delay|wait|interval|next)\w* (= min\(2 ?\*|\*= 2\b)`,
 		remedy:   "compute a growing delay with package backoff",
 		examples: []string{`delay = min(2*delay, time.Minute)`, `w.wait *= 2`},
 	},
 	{
-		owners:   "outbox/targets.go",
+		owners:   "outbox/internal/dispatch/targets.go",
 		pattern:  `(?i)\b(warned|warnedAt|loggedAt|lastWarning) +(time\.Time|map\[|sync\.Map)|warning +sync\.Once`,
 		remedy:   "limit a warning with logsample.Throttle or logsample.Throttles",
 		examples: []string{`var lastWarning time.Time`, `warned map[string]bool`, `spoolWarning sync.Once`},

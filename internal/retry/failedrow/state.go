@@ -76,7 +76,7 @@ const MismatchSuffix = `#([0-9a-f]{32}|([0-9a-f]{32})?@[0-9]+)`
 // IsRejected is [Rejected] in Go.
 func IsRejected(subscriber string, reason consumer.Reason, nextAttempt time.Time) bool {
 	name, _, _ := strings.Cut(subscriber, "/")
-	return name == outboxSubscriber && reason == consumer.ReasonPermanent && nextAttempt.After(time.Now())
+	return name == OutboxSubscriber && reason == consumer.ReasonPermanent && nextAttempt.After(time.Now())
 }
 
 // HasOnlyWaited is [OnlyWaited] in Go.

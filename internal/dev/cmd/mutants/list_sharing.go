@@ -20,6 +20,6 @@ var sharingMutants = []mutant{
 		"if s.releases && a.endedByDrain(ctx) {", "if false {", "./test/calls", "ShutdownStoresNothing"},
 	{"sharing: ConcurrentCalls switches off BufferBytes", "consumer/runner.go",
 		"MinItems: 2 * cfg.Workers}", "MinItems: 2 * cfg.handlersPerStream()}", "./test/calls", "BufferBytesLimits"},
-	{"sharing: a dead machine keeps its shard of App.Local for a minute", "outbox/config.go",
-		"return 2 * leaseDuration", "return 12 * leaseDuration", "./outbox", "LocalBatchOfADeadMachine"},
+	{"sharing: a dead machine keeps its shard of App.Local for a minute", "outbox/internal/dispatch/config.go",
+		"return 2 * leaseDuration", "return 12 * leaseDuration", "./outbox/internal/dispatch", "LocalBatchOfADeadMachine"},
 }
