@@ -33,7 +33,7 @@ var ownedJobs = []struct {
 	},
 	{
 		// A session of the inbox keeps its transaction open between calls, and sends its beginning with other statements.
-		owners:   "internal/postgres/pgtx inbox" + testKits,
+		owners:   "internal/postgres/pgtx inbox/internal/store" + testKits,
 		pattern:  `begin isolation level read|pgx\.Begin(Tx)?Func\(|pgx\.TxOptions\{`,
 		remedy:   "begin a transaction with a function or constant of pgtx, such as InTx",
 		examples: []string{`b.Queue("begin isolation level read committed")`, `pgx.BeginFunc(ctx, conn, f)`, `pool.BeginTx(ctx, pgx.TxOptions{})`},

@@ -1,7 +1,7 @@
 package main
 
 var afterCommitMutants = []mutant{
-	{"after commit: a function follows a failed commit", "inbox/session.go",
+	{"after commit: a function follows a failed commit", "inbox/internal/store/session.go",
 		"c, done); err != nil {", "c, done); err != nil {\n\t\ts.conn.Committed(ctx, done.AfterCommit, nil)", "./test/e2e", "CacheAndCounter"},
 	{"after commit: a function survives the rollback of its savepoint", "internal/handlertx/txguard/aftercommit.go",
 		"if remains[c.mark] {", "if remains[\"\"] {", "./test/inbox", "AfterCommitIsUndone"},

@@ -81,7 +81,7 @@ var kafkaMutants = []mutant{
 		"func (f *abortFilter) apply(b *Batch) {\n", "func (f *abortFilter) apply(b *Batch) {\n	if f != nil {\n		return\n	}\n", "module test/interop/kfake", "TestReadCommitted"},
 	{"a database that is behind the committed offset is trusted", "internal/restore/checkpoint/start.go",
 		" && record.Offset >= committed\n", "\n", "./brokers/kafka", "TestRewind$"},
-	{"a message is claimed on a server whose checkpoints were not compared", "inbox/checkpoint_server.go",
+	{"a message is claimed on a server whose checkpoints were not compared", "inbox/internal/store/checkpoint_server.go",
 		"	if server != expected {\n", "	if server == \"\" {\n", "./brokers/kafka", "TestRewindAfterHiddenFailover"},
 	{"a mirror counts as a recreated topic", "brokers/internal/commitmeta/topic_ids.go",
 		" || cluster != t.cluster {", " {", "module test/interop/kafkagroup", "SwitchToAMirror/./copied"},

@@ -6,7 +6,7 @@ var slipMutants = []mutant{
 		"append(slices.Clip(h.Options),", "append(slices.Grow(h.Options, 0),", "./command", "SpareCapacity"},
 	{"slips: a shared start ignores the standby's warning", "steps/table_group.go",
 		"confirmed(conn, conn.SendBatch(ctx, &b).Close())", "conn.SendBatch(ctx, &b).Close()", "./steps", "UnconfirmedSharedStart"},
-	{"slips: a claim sees only the mark of its last step", "inbox/earlier_steps.go",
+	{"slips: a claim sees only the mark of its last step", "inbox/internal/store/session_steps.go",
 		"c.inCall = c.inCall || ", "c.inCall = ", "./test/calls", "TestCopyWaitsWhileAnyStep"},
 	{"slips: a step of another scope counts as reached", "internal/handlertx/txguard/steps_open.go",
 		"return call.Step == id }", "return call.Step.Name == id.Name }", "./test/calls", "TestLaterAttemptMustReachEarlierCalls/another_scope"},
