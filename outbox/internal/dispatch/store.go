@@ -31,7 +31,7 @@ type store struct {
 	timeout  time.Duration
 	timeline bool
 
-	marksTimers bool // see timer.Header
+	marksTimers bool // see sourcelink.FiredHeader
 
 	schema, destination, subscriber string
 	owner                           string // identifies the dispatcher's leases

@@ -1,4 +1,4 @@
-package progress_test
+package sourcelink_test
 
 import (
 	"testing"
@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/broker/progress"
+	"github.com/ackafter/ackafter/internal/broker/sourcelink"
 )
 
 func TestSilentCallBesideAnother(t *testing.T) {
@@ -28,10 +28,10 @@ func TestSilentCallBesideAnother(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				var broker progress.Broker
-				var watch progress.Watch
+				var broker sourcelink.BrokerProgress
+				var watch sourcelink.ProgressWatch
 				require.Zero(t, watch.Waiting())
-				call := broker.Begin(progress.WithWatch(t.Context(), &watch), c.events)
+				call := broker.Begin(sourcelink.WithProgressWatch(t.Context(), &watch), c.events)
 				broker.Begin(t.Context(), 1).Confirmed(time.Now().Add(-c.otherDelay))
 				for elapsed := time.Duration(0); elapsed < 12*time.Second; elapsed += step {
 					require.Equal(t, elapsed < c.awaitsFor, watch.Waiting() == c.events, elapsed)

@@ -1,19 +1,20 @@
-// Package progress distinguishes a call of brokers.Publisher.Publish that waits for a busy broker from one that
-// waits for a stuck queue.
-//
-// The two have opposite remedies. A busy broker must get no copy and no further call. Beside a stuck queue, the
-// healthy ones need further calls. Only the publisher sees single confirmations, so it records them in a [Call],
-// which the dispatcher reads through a [Watch].
-//
-// A busy broker can leave one call without confirmations while it serves the others. A late confirmation is therefore
-// progress for every call. Any other is progress only for its own call, because healthy queues work beside a stuck one.
-package progress
+package sourcelink
 
 import (
 	"context"
 	"sync"
 	"time"
 )
+
+// This file distinguishes a call of brokers.Publisher.Publish that waits for a busy broker from one that
+// waits for a stuck queue.
+//
+// The two have opposite remedies. A busy broker must get no copy and no further call. Beside a stuck queue, the
+// healthy ones need further calls. Only the publisher sees single confirmations, so it records them in a [CallProgress],
+// which the dispatcher reads through a [ProgressWatch].
+//
+// A busy broker can leave one call without confirmations while it serves the others. A late confirmation is therefore
+// progress for every call. Any other is progress only for its own call, because healthy queues work beside a stuck one.
 
 const (
 	// StallTime is how long a call may go without progress before it is stalled.
@@ -31,16 +32,16 @@ const (
 	maxBusyTime = 10 * time.Second
 )
 
-// Broker holds what all calls of one publisher have observed. The zero value is ready for concurrent use.
-type Broker struct {
+// BrokerProgress holds what all calls of one publisher have observed. The zero value is ready for concurrent use.
+type BrokerProgress struct {
 	mu           sync.Mutex
 	busyUntil    time.Time // extended by late confirmations
 	healthyUntil time.Time // extended by prompt ones
 }
 
-// Call is the progress of one call. Create it with [Broker.Begin]. It is safe for concurrent use.
-type Call struct {
-	broker *Broker
+// CallProgress is the progress of one call. Create it with [BrokerProgress.Begin]. It is safe for concurrent use.
+type CallProgress struct {
+	broker *BrokerProgress
 	events int
 
 	// broker.mu guards these.
@@ -48,18 +49,18 @@ type Call struct {
 	lastDelay time.Duration // of the last confirmation
 }
 
-// Begin starts to record a call, and connects it to the [Watch] of ctx, if any. events omits those that
+// Begin starts to record a call, and connects it to the [ProgressWatch] of ctx, if any. events omits those that
 // wait for an earlier one with their key, because they add no load on the broker.
-func (b *Broker) Begin(ctx context.Context, events int) *Call {
-	c := &Call{broker: b, events: events, stallsAt: time.Now().Add(StallTime)}
-	if w, ok := ctx.Value(watchKey{}).(*Watch); ok {
+func (b *BrokerProgress) Begin(ctx context.Context, events int) *CallProgress {
+	c := &CallProgress{broker: b, events: events, stallsAt: time.Now().Add(StallTime)}
+	if w, ok := ctx.Value(watchKey{}).(*ProgressWatch); ok {
 		w.call.Store(c)
 	}
 	return c
 }
 
 // Confirmed records the confirmation of an event that was sent at the given time.
-func (c *Call) Confirmed(sent time.Time) {
+func (c *CallProgress) Confirmed(sent time.Time) {
 	b := c.broker
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,7 +77,7 @@ func (c *Call) Confirmed(sent time.Time) {
 }
 
 // Extend gives the call another StallTime, for progress other than a confirmation.
-func (c *Call) Extend() {
+func (c *CallProgress) Extend() {
 	c.broker.mu.Lock()
 	defer c.broker.mu.Unlock()
 	c.stallsAt = time.Now().Add(StallTime)
@@ -84,7 +85,7 @@ func (c *Call) Extend() {
 
 // MaySend reports whether a further event is likely to be confirmed before ctx is done. Otherwise the publisher
 // should leave it to a later call, which would have to send it again.
-func (c *Call) MaySend(ctx context.Context) bool {
+func (c *CallProgress) MaySend(ctx context.Context) bool {
 	c.broker.mu.Lock()
 	defer c.broker.mu.Unlock()
 	deadline, ok := ctx.Deadline()
@@ -95,13 +96,13 @@ func (c *Call) MaySend(ctx context.Context) bool {
 }
 
 // Stalled reports whether the call has made no progress for StallTime, although the broker is not busy.
-func (c *Call) Stalled() bool {
+func (c *CallProgress) Stalled() bool {
 	c.broker.mu.Lock()
 	defer c.broker.mu.Unlock()
 	return !time.Now().Before(later(c.stallsAt, c.broker.busyUntil))
 }
 
-func (c *Call) awaitsTurn() bool {
+func (c *CallProgress) awaitsTurn() bool {
 	b := c.broker
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,25 +1,25 @@
-package progress
+package sourcelink
 
 import (
 	"context"
 	"sync/atomic"
 )
 
-// Watch is a dispatcher's view of one call. The zero value is ready for concurrent use.
-type Watch struct {
-	call atomic.Pointer[Call]
+// ProgressWatch is a dispatcher's view of one call. The zero value is ready for concurrent use.
+type ProgressWatch struct {
+	call atomic.Pointer[CallProgress]
 }
 
 type watchKey struct{}
 
-// WithWatch returns the context for the call that w observes.
-func WithWatch(ctx context.Context, w *Watch) context.Context {
+// WithProgressWatch returns the context for the call that w observes.
+func WithProgressWatch(ctx context.Context, w *ProgressWatch) context.Context {
 	return context.WithValue(ctx, watchKey{}, w)
 }
 
 // Waiting returns how many events of a slow call must be assumed to wait for a busy broker. It is zero if the call
 // is slow for another reason, or if the publisher does not record its progress.
-func (w *Watch) Waiting() int {
+func (w *ProgressWatch) Waiting() int {
 	c := w.call.Load()
 	if c == nil || !c.awaitsTurn() {
 		return 0

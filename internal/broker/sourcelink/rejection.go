@@ -1,6 +1,4 @@
-// Package rejection tells a dispatcher which failed events an operator can repair. It marks the errors of brokers.Rejected,
-// and the publishers whose receivers belong to others.
-package rejection
+package sourcelink
 
 import (
 	"errors"
@@ -8,15 +6,18 @@ import (
 	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
 
+// This file tells a dispatcher which failed events an operator can repair. It marks the errors of brokers.Rejected,
+// and the publishers whose receivers belong to others.
+
 type rejectedError struct{ error }
 
 func (e *rejectedError) Unwrap() error { return e.error }
 
-// Mark returns a rejection with the text of err.
-func Mark(err error) error { return &rejectedError{err} }
+// MarkRejected returns a rejection with the text of err.
+func MarkRejected(err error) error { return &rejectedError{err} }
 
-// Is reports whether err is or wraps a result of [Mark].
-func Is(err error) bool {
+// IsRejected reports whether err is or wraps a result of [MarkRejected].
+func IsRejected(err error) bool {
 	var rejected *rejectedError
 	return errors.As(err, &rejected)
 }
