@@ -1,4 +1,4 @@
-package muxtype
+package origin
 
 import (
 	"strings"
@@ -16,10 +16,10 @@ func TestRecorderHasATypeOnlyIfAllMessagesShareIt(t *testing.T) {
 		"1:paid 2:refunded":               "",
 		"1:orders 1:paid 2:orders 2:paid": "paid",
 	} {
-		ctx, r := Start(t.Context())
+		ctx, r := WithTypeRecorder(t.Context())
 		for call := range strings.FieldsSeq(calls) {
 			id, typ, _ := strings.Cut(call, ":")
-			Record(ctx, id, typ)
+			RecordType(ctx, id, typ)
 		}
 		typ, ok := r.Type()
 		require.Equal(t, want, typ, calls)
