@@ -12,8 +12,8 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/util/validate"
 	"github.com/ackafter/ackafter/migrations"
 )
@@ -60,12 +60,12 @@ func (t callerTx) QueryRow(ctx context.Context, query string, args ...any) pgx.R
 }
 
 // explainCallerError adds the cause or the remedy to the error of a statement on a callerTx.
-func explainCallerError(err error, schema string, needed pgtx.Grants) error {
+func explainCallerError(err error, schema string, needed pgrole.Grants) error {
 	switch {
 	case pgerr.IsContention(err):
 		return fmt.Errorf("%w: %w", consumer.ErrContention, err)
 	case pgerr.Is(err, pgerr.InFailedTransaction):
 		return fmt.Errorf("an earlier statement failed, so the transaction must be rolled back: %w", err)
 	}
-	return pgtx.WithRemedy(err, schema, needed)
+	return pgrole.WithRemedy(err, schema, needed)
 }

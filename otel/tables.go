@@ -14,8 +14,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/migrations"
 )
 
@@ -127,7 +127,7 @@ func readGauges(ctx context.Context, pool *pgxpool.Pool, schema string, gauges [
 	for i, g := range gauges {
 		names[i] = g.table
 	}
-	catalog, err := pgtx.ReadCatalog(ctx, pool, schema, names...)
+	catalog, err := pgrole.ReadCatalog(ctx, pool, schema, names...)
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/tables/horizon"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 	"github.com/ackafter/ackafter/migrations"
@@ -36,7 +36,7 @@ func (c *Cleaner) syncPeriods(ctx context.Context, changes horizon.Periods, reco
 			return err
 		}
 		if record { // a dry run works with less
-			if err := pgtx.CheckPrivileges(ctx, tx, c.cfg.Schema, pgtx.CleanerGrants); err != nil {
+			if err := pgrole.CheckPrivileges(ctx, tx, c.cfg.Schema, pgrole.CleanerGrants); err != nil {
 				return err
 			}
 		}

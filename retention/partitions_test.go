@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 )
 
 func TestPartitioningScriptKeepsTheGrants(t *testing.T) {
@@ -18,7 +18,7 @@ func TestPartitioningScriptKeepsTheGrants(t *testing.T) {
 	fill(t, db, "old", 20, 2*month)
 	db.MustExec(t, "create role %s")
 	t.Cleanup(func() { db.MustExec(t, "drop owned by %s; drop role %s") })
-	db.Grant(t, "%s", pgtx.Union(pgtx.InboxGrants, pgtx.CleanerGrants))
+	db.Grant(t, "%s", pgrole.Union(pgrole.InboxGrants, pgrole.CleanerGrants))
 	guide, err := os.ReadFile("../docs/scaling.md")
 	require.NoError(t, err)
 	script := regexp.MustCompile("(?s)## Hash partitions.*?```sql\n(.*?)```").FindStringSubmatch(string(guide))[1]

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
@@ -25,9 +25,9 @@ func (p pass) cleanStepUses(ctx context.Context) {
 // sweepStepUses deletes the rows of step_uses that workers have left behind, for example when they stopped. The
 // rows have no age, so the table is read by its index.
 func (p pass) sweepStepUses(ctx context.Context) error {
-	var catalog pgtx.Catalog
+	var catalog pgrole.Catalog
 	err := p.cfg.withConn(ctx, func(ctx context.Context, conn *pgxpool.Conn) (err error) {
-		catalog, err = pgtx.ReadCatalog(ctx, conn, p.cfg.Schema, stepsTable)
+		catalog, err = pgrole.ReadCatalog(ctx, conn, p.cfg.Schema, stepsTable)
 		return err
 	})
 	// If row-level security hid a step, its row would look unneeded.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/operator/status"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
@@ -37,7 +37,7 @@ func (c *Control) Wait(ctx context.Context, t Target) ([]Worker, error) {
 			return latest, fmt.Errorf("workers: %w", err)
 		}
 		if slices.Contains(s.Unreadable, "workers") {
-			return nil, fmt.Errorf("workers: %w: grant it select on workers", pgtx.ErrPrivileges)
+			return nil, fmt.Errorf("workers: %w: grant it select on workers", pgrole.ErrPrivileges)
 		}
 		latest = responses(s.Find(t.Subscriber), t.Topic)
 		if !slices.ContainsFunc(latest, func(w Worker) bool { return !w.Obeyed || w.Busy }) {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
@@ -66,7 +67,7 @@ from `+pgtext.Table(schema, "outbox_scheduled")+` where id = $1::text order by n
 		timers.First = append(timers.First, t)
 		return nil
 	})
-	return timers, pgtx.WithRemedy(err, schema, pgtx.Grants{"outbox_scheduled": "select"})
+	return timers, pgrole.WithRemedy(err, schema, pgrole.Grants{"outbox_scheduled": "select"})
 }
 
 // The note of a cancellation has these terms, by which a search finds it.
@@ -105,6 +106,6 @@ func CancelEvent(ctx context.Context, pool *pgxpool.Pool, schema, id, revision, 
 			return fmt.Errorf("event %.100q: %w", id, ErrNotScheduled)
 		}
 		err = Record(ctx, tx, schema, actor, "cancel", outbox.Subscriber, cancellationNote(id, timers, note))
-		return pgtx.WithRemedy(err, schema, pgtx.HistoryGrants)
+		return pgrole.WithRemedy(err, schema, pgrole.HistoryGrants)
 	})
 }

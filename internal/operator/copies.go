@@ -11,6 +11,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/retry/failedrow"
@@ -86,7 +87,7 @@ func BulkCopyWarning(ctx context.Context, pool *pgxpool.Pool, schema string, f f
 		originals = slices.DeleteFunc(originals, func(m failures.Match) bool { return !slices.Contains(f.Messages, m) })
 	}
 	if err != nil || len(originals) == 0 {
-		return "", pgtx.WithRemedy(err, schema, pgtx.ViewerGrants)
+		return "", pgrole.WithRemedy(err, schema, pgrole.ViewerGrants)
 	}
 	store, err := failures.New(pool, failures.Config{Schema: schema})
 	if err != nil {

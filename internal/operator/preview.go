@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
@@ -52,7 +52,7 @@ func FailedPreviews(ctx context.Context, pool *pgxpool.Pool, schema string, mess
 
 // DiscardedPreviews is [FailedPreviews] for discarded messages.
 func DiscardedPreviews(ctx context.Context, pool *pgxpool.Pool, schema string, messages []failures.Summary) ([]Preview, error) {
-	catalog, err := pgtx.ReadCatalog(ctx, pool, schema, "operator_actions")
+	catalog, err := pgrole.ReadCatalog(ctx, pool, schema, "operator_actions")
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/retry/failedrow"
@@ -34,5 +35,5 @@ func MessagesOfStep(ctx context.Context, pool *pgxpool.Pool, schema string, id S
 		})
 		return err
 	})
-	return all, pgtx.WithRemedy(err, schema, pgtx.Grants{"steps": "select", "failed_messages": "select"})
+	return all, pgrole.WithRemedy(err, schema, pgrole.Grants{"steps": "select", "failed_messages": "select"})
 }

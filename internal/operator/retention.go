@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/tables/horizon"
 	"github.com/ackafter/ackafter/migrations"
 )
@@ -37,7 +37,7 @@ func Retention(ctx context.Context, pool *pgxpool.Pool, schema string) (Report, 
 		Advice: "If processed has no period, only the listed subscribers' records expire. Unless they are listed, discarded messages and " +
 			"actions have the period of their subscriber, and the timeline and receipts have the longest period.",
 	}
-	catalog, err := pgtx.ReadCatalog(ctx, pool, schema, "horizons")
+	catalog, err := pgrole.ReadCatalog(ctx, pool, schema, "horizons")
 	if err != nil {
 		return report, err
 	}

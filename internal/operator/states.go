@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
@@ -57,8 +58,8 @@ func States(ctx context.Context, pool *pgxpool.Pool, schema string, messages []f
 		return err
 	})
 	if err != nil {
-		needed := pgtx.Grants{"processed_messages": "select", "failed_messages": "select", "discarded_messages": "select"}
-		return nil, pgtx.WithRemedy(err, schema, needed)
+		needed := pgrole.Grants{"processed_messages": "select", "failed_messages": "select", "discarded_messages": "select"}
+		return nil, pgrole.WithRemedy(err, schema, needed)
 	}
 	states := make([]failures.State, len(messages))
 	for i, m := range messages {
@@ -68,7 +69,7 @@ func States(ctx context.Context, pool *pgxpool.Pool, schema string, messages []f
 }
 
 func readSightings(ctx context.Context, tx pgx.Tx, schema string, messages []failures.Match) (map[failures.Match]sightings, error) {
-	catalog, err := pgtx.ReadCatalog(ctx, tx, schema, "operator_actions")
+	catalog, err := pgrole.ReadCatalog(ctx, tx, schema, "operator_actions")
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
@@ -57,7 +58,7 @@ func readMessageNames(ctx context.Context, pool *pgxpool.Pool, schema string, me
 		{"outbox", commandNameSQL}, // last, because it has no index of IDs
 	}
 	return names, pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
-		catalog, err := pgtx.ReadCatalog(ctx, tx, schema, "failed_messages", "discarded_messages", "outbox")
+		catalog, err := pgrole.ReadCatalog(ctx, tx, schema, "failed_messages", "discarded_messages", "outbox")
 		for _, source := range sources {
 			missing := slices.DeleteFunc(slices.Clone(messages), func(m failures.Match) bool {
 				_, found := names[m]

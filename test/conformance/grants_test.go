@@ -17,23 +17,23 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/retention"
 )
 
 // grantsOf returns what `ackafter grants` prints for the components, apart from the version tables.
-func grantsOf(components ...string) (grants pgtx.Grants) {
-	for _, c := range pgtx.Components() {
+func grantsOf(components ...string) (grants pgrole.Grants) {
+	for _, c := range pgrole.Components() {
 		if slices.Contains(components, c.Name) {
-			grants = pgtx.Union(grants, pgtx.Union(c.Required...))
+			grants = pgrole.Union(grants, pgrole.Union(c.Required...))
 		}
 	}
 	return grants
 }
 
 // fixtureWith returns a fixture whose role has exactly the given grants, and none through public.
-func fixtureWith(t *testing.T, grants pgtx.Grants) *fixture {
+func fixtureWith(t *testing.T, grants pgrole.Grants) *fixture {
 	f := newFixture(t)
 	f.exec("revoke all on all tables in schema %s from %s, public; revoke all on all sequences in schema %s from %s")
 	f.admin.Grant(t, "%s", grants)
@@ -69,7 +69,7 @@ func runApp(f *fixture) error {
 func TestEachMissingGrantStopsTheStart(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		grants pgtx.Grants
+		grants pgrole.Grants
 		start  func(*fixture) error
 	}{
 		"runner":     {grantsOf("inbox"), run(openInbox)},
@@ -82,21 +82,21 @@ func TestEachMissingGrantStopsTheStart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := fixtureWith(t, pgtx.Union(pgtx.VersionGrants, c.grants))
+			f := fixtureWith(t, pgrole.Union(pgrole.VersionGrants, c.grants))
 			for _, table := range c.grants.Tables() {
 				for _, privilege := range c.grants.On(table) {
 					f.exec("revoke " + privilege + " on %s." + table + " from %s")
 					err := c.start(f)
 					require.Error(t, err, "%s on %s", privilege, table)
 					require.Regexp(t, `grant [^;]*`+regexp.QuoteMeta(privilege)+` on [^;]*\.`+table+`\b`, err)
-					if _, statements, found := strings.Cut(err.Error(), pgtx.ErrPrivileges.Error()+": "); found {
+					if _, statements, found := strings.Cut(err.Error(), pgrole.ErrPrivileges.Error()+": "); found {
 						f.exec(statements)
 					} else {
-						f.admin.Grant(t, "%s", pgtx.VersionGrants)
+						f.admin.Grant(t, "%s", pgrole.VersionGrants)
 					}
 				}
 			}
-			require.NoError(t, pgtx.CheckPrivileges(t.Context(), f.pool, f.schema, c.grants), "the printed statements restore the grants")
+			require.NoError(t, pgrole.CheckPrivileges(t.Context(), f.pool, f.schema, c.grants), "the printed statements restore the grants")
 		})
 	}
 }
@@ -113,7 +113,7 @@ func TestEachPackageWorksWithOnlyItsGrants(t *testing.T) {
 		}
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			f := fixtureWith(t, pgtx.Union(pgtx.VersionGrants, grantsOf(components[s.name]...)))
+			f := fixtureWith(t, pgrole.Union(pgrole.VersionGrants, grantsOf(components[s.name]...)))
 			in := open(f, s, "a")
 			f.start(in)
 			f.requireSuccess(in, "a")
@@ -124,7 +124,7 @@ func TestEachPackageWorksWithOnlyItsGrants(t *testing.T) {
 
 func TestCallsInTheCallersTransactionNeedNoGrantsOfAWorker(t *testing.T) {
 	t.Parallel()
-	f := fixtureWith(t, pgtx.Union(pgtx.VersionGrants, pgtx.ClaimGrants, pgtx.Grants{"outbox": "insert"}))
+	f := fixtureWith(t, pgrole.Union(pgrole.VersionGrants, pgrole.ClaimGrants, pgrole.Grants{"outbox": "insert"}))
 	ctx := f.context(waitFor)
 	require.NoError(t, pgx.BeginFunc(ctx, f.pool, func(tx pgx.Tx) error {
 		_, err := inbox.Once(ctx, tx, inbox.Delivery{Schema: f.schema, Subscriber: "billing", ID: "a"})
@@ -152,7 +152,7 @@ func TestGrantsCountAsInPostgreSQL(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := fixtureWith(t, pgtx.InboxGrants)
+			f := fixtureWith(t, pgrole.InboxGrants)
 			f.exec(c.change)
 			if name == "membership" {
 				t.Cleanup(func() { f.exec("drop owned by %s_group; drop role %s_group") })

@@ -17,7 +17,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -63,9 +63,9 @@ func newFixtureOn(t *testing.T, databaseURL string) *fixture {
 func createRole(t *testing.T, db *pgtest.DB) {
 	db.MustExec(t, "create role %s; revoke all on all tables in schema %s from public")
 	t.Cleanup(func() { _, _ = db.Exec(context.Background(), db.SQL("drop owned by %s; drop role %s")) }) // the server may be gone
-	for _, c := range pgtx.Components() {
+	for _, c := range pgrole.Components() {
 		if !slices.Contains([]string{"stale", "timeline", "viewer", "operator"}, c.Name) {
-			db.Grant(t, "%s", pgtx.Union(c.Required...))
+			db.Grant(t, "%s", pgrole.Union(c.Required...))
 		}
 	}
 	// These apply to the tables that the test creates afterwards.

@@ -15,6 +15,7 @@ import (
 	"github.com/ackafter/ackafter/internal/app/startup"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/tables/horizon"
@@ -89,7 +90,7 @@ func (in *Inbox) checkDatabase(ctx context.Context) (settings, error) {
 	}
 	if err := in.checkTables(ctx); err != nil {
 		if pgerr.Is(err, pgerr.InsufficientPrivilege) { // name every missing grant, and not only that for the version
-			err = cmp.Or(pgtx.CheckPrivileges(ctx, in.pool, in.cfg.Schema, pgtx.InboxGrants), err)
+			err = cmp.Or(pgrole.CheckPrivileges(ctx, in.pool, in.cfg.Schema, pgrole.InboxGrants), err)
 		}
 		return settings{}, err
 	}
@@ -154,7 +155,7 @@ type settings struct {
 	standbys           bool // synchronous_standby_names is set
 	cannotConfirm      bool // see pgtx.CannotConfirmSQL
 	readOnly, recovery bool
-	catalog            pgtx.Catalog
+	catalog            pgrole.Catalog
 	layout             layout.Layout
 	unprotected        string // see layout.Unprotected
 	notices            bool   // the pool has a notice handler
@@ -171,7 +172,7 @@ func (in *Inbox) readSettings(ctx context.Context) (settings, error) {
 		return s, err
 	}
 	defer conn.Release()
-	s.catalog, err = pgtx.ReadCatalog(ctx, conn, in.cfg.Schema, pgtx.Union(pgtx.InboxGrants, leftStepsGrants).Tables()...)
+	s.catalog, err = pgrole.ReadCatalog(ctx, conn, in.cfg.Schema, pgrole.Union(pgrole.InboxGrants, leftStepsGrants).Tables()...)
 	if err != nil {
 		return s, err
 	}
@@ -213,7 +214,7 @@ func (s settings) validate(cfg Config, p consumer.Plan) error {
 		// This is transient during a failover.
 		report("%w: the server is read-only: connect to the primary (target_session_attrs=read-write)", consumer.ErrOutage)
 	}
-	if err := cmp.Or(s.catalog.Check(pgtx.InboxGrants), s.catalog.Check(renewalGrants)); err != nil {
+	if err := cmp.Or(s.catalog.Check(pgrole.InboxGrants), s.catalog.Check(renewalGrants)); err != nil {
 		report("%w", err)
 	}
 	if s.syncCommit == "off" && !cfg.AllowAsyncCommit {
@@ -249,7 +250,7 @@ func (s settings) reportTimeouts(cfg Config, p consumer.Plan, report func(format
 }
 
 // renewalGrants names the column that a retry updates, for a role that may update only some.
-var renewalGrants = pgtx.Grants{"processed_messages": "update (processed_at)"}
+var renewalGrants = pgrole.Grants{"processed_messages": "update (processed_at)"}
 
 // warn reports settings that work but are probably unintended.
 func (s settings) warn(p consumer.Plan) {
@@ -277,14 +278,14 @@ func (in *Inbox) classifyCheckError(err error) error {
 	switch {
 	case errors.Is(err, migrations.ErrOutdated), errors.Is(err, migrations.ErrNewer), errors.Is(err, horizon.ErrUnknownOrder), errors.Is(err, layout.ErrUnsafe):
 		return err
-	case errors.Is(err, pgtx.ErrPrivileges):
+	case errors.Is(err, pgrole.ErrPrivileges):
 		return fmt.Errorf("inbox: %w", err)
 	case pgerr.IsConfig(err) && pgerr.Code(err) == "":
 		return err
 	case errors.As(err, &pgErr) && pgErr.Code == pgerr.InsufficientPrivilege && !pgerr.IsRowRejected(pgErr):
 		return fmt.Errorf("inbox: %w: grant this role what `ackafter grants ROLE --schema %s` prints", pgErr, in.cfg.Schema)
 	case errors.As(err, &pgErr) && !pgerr.IsTransient(pgErr):
-		return fmt.Errorf("inbox: %w", pgtx.WithRemedy(pgErr, in.cfg.Schema, nil)) // drops the ErrOutage that a claim adds
+		return fmt.Errorf("inbox: %w", pgrole.WithRemedy(pgErr, in.cfg.Schema, nil)) // drops the ErrOutage that a claim adds
 	case errors.Is(err, consumer.ErrOutage):
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/tables/horizon"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
@@ -85,7 +86,7 @@ func (d Decision) Apply(ctx context.Context, pool *pgxpool.Pool) (outcomes []Out
 		return d.write(ctx, tx, outcomes)
 	})
 	if err != nil {
-		return nil, pgtx.WithRemedy(err, d.Schema, pgtx.RunTickGrants)
+		return nil, pgrole.WithRemedy(err, d.Schema, pgrole.RunTickGrants)
 	}
 	return outcomes, nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
@@ -52,7 +53,7 @@ func (s *Status) ReadActivity(ctx context.Context, pool *pgxpool.Pool, schema, s
 		}
 	}
 	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
-		catalog, err := pgtx.ReadCatalog(ctx, tx, schema, table)
+		catalog, err := pgrole.ReadCatalog(ctx, tx, schema, table)
 		if err != nil || !catalog.Can("select", table) {
 			return err
 		}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
 // SmallTable is the size in bytes below which a migration builds an index in its own transaction.
@@ -92,7 +92,7 @@ where x.indisvalid is not true
 order by wanted.n`
 
 // Missing returns those of wanted that are absent or invalid in schema. It needs no privileges.
-func Missing(ctx context.Context, db pgtx.Querier, schema string, wanted []Index) ([]Gap, error) {
+func Missing(ctx context.Context, db pgrole.Querier, schema string, wanted []Index) ([]Gap, error) {
 	var names, tables []string
 	for _, i := range wanted {
 		names = append(names, i.Name)

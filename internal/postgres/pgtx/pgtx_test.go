@@ -150,28 +150,6 @@ func TestWithConnReplacesReadOnlyConnections(t *testing.T) {
 	require.NoError(t, pgtx.WithConn(t.Context(), pool, write))
 }
 
-func TestCheckPrivilegesListsTheGrantsToRun(t *testing.T) {
-	t.Parallel()
-	ctx, db := t.Context(), pgtest.New(t)
-	tx, err := db.Begin(ctx)
-	require.NoError(t, err)
-	defer func() { _ = tx.Rollback(ctx) }()
-	asOwner := func(sql string) {
-		_, err := tx.Exec(ctx, db.SQL("reset role; "+sql+"; set local role %s"))
-		require.NoError(t, err)
-	}
-	asOwner("create role %s; grant usage on schema %s to %s; grant update (type) on %s.outbox to %s")
-	needed := pgtx.Grants{"outbox": "select, update, delete", "outbox_seq_seq": "select"}
-	const grants = "grant select, delete on %s.outbox to %s; grant select on %s.outbox_seq_seq to %s;"
-
-	err = pgtx.CheckPrivileges(ctx, tx, db.Schema, needed)
-	require.ErrorIs(t, err, pgtx.ErrPrivileges)
-	require.ErrorContains(t, err, db.SQL(grants))
-	asOwner(grants)
-	require.NoError(t, pgtx.CheckPrivileges(ctx, tx, db.Schema, needed))
-	require.ErrorContains(t, pgtx.CheckPrivileges(ctx, tx, db.Schema, pgtx.Grants{"absent": "select"}), "ackafter migrate")
-}
-
 func BenchmarkAcquire(b *testing.B) {
 	pool := newPool(b, 4, nil)
 	b.Run("pool", func(b *testing.B) {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/restore/checkpoint"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
@@ -19,8 +20,8 @@ import (
 // operator has released. It does nothing if the schema or the role does not allow the change.
 func Retire(ctx context.Context, pool *pgxpool.Pool, schema, subscriber string) error {
 	return pgtx.Durably(ctx, pool, func(tx pgx.Tx) error {
-		catalog, err := pgtx.ReadCatalog(ctx, tx, schema, "checkpoints")
-		if err != nil || !catalog.Allows(pgtx.Grants{"checkpoints": "select, update (server)"}) {
+		catalog, err := pgrole.ReadCatalog(ctx, tx, schema, "checkpoints")
+		if err != nil || !catalog.Allows(pgrole.Grants{"checkpoints": "select, update (server)"}) {
 			return err
 		}
 		if err := checkNothingLost(ctx, tx.Conn(), schema, subscriber); err != nil {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/restore/checkpoint"
 )
 
@@ -72,7 +72,7 @@ const (
 )
 
 // ReadGrants is what [Read] needs.
-var ReadGrants = pgtx.Grants{"checkpoints": "select"}
+var ReadGrants = pgrole.Grants{"checkpoints": "select"}
 
 // Name returns the quoted name of the table.
 func Name(schema string) string { return pgtext.Table(schema, "checkpoints") }

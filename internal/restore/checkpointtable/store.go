@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/restore/checkpoint"
@@ -94,7 +95,7 @@ from (select) one left join (unnest(` + partitionArraysSQL + `) with ordinality 
 		})
 		return err
 	})
-	return server, records, pgtx.WithRemedy(err, s.schema, pgtx.RewindGrants)
+	return server, records, pgrole.WithRemedy(err, s.schema, pgrole.RewindGrants)
 }
 
 // copiedAtSQL computes checkpoint.Record.CopiedAt for the row c. It matters only before the first checkpoint.
@@ -296,5 +297,5 @@ func (s Store) query(ctx context.Context, sql string, args []any, read func(pgx.
 		b.Queue("select pg_catalog.pg_current_xact_id()")
 		b.Queue(sql, args...).Query(read)
 	})
-	return pgtx.WithRemedy(err, s.schema, pgtx.RewindGrants)
+	return pgrole.WithRemedy(err, s.schema, pgrole.RewindGrants)
 }

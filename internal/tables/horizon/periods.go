@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
 
 // The kinds of rows in the table retention that concern deduplication records. They are stored.
@@ -41,7 +41,7 @@ const (
 type Periods map[string]time.Duration
 
 // ReadPeriods returns the recorded periods, except one that is [Unset].
-func ReadPeriods(ctx context.Context, db pgtx.Querier, schema string) (Periods, error) {
+func ReadPeriods(ctx context.Context, db pgrole.Querier, schema string) (Periods, error) {
 	rows, err := db.Query(ctx, `select kind, `+Nanoseconds("keep")+` from `+pgtext.Table(schema, "retention"), pgx.QueryExecModeExec)
 	if err != nil {
 		return nil, err

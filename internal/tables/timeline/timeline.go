@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
-	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/retry/failedrow"
 	"github.com/ackafter/ackafter/internal/tracing/origin"
 	"github.com/ackafter/ackafter/migrations"
@@ -105,14 +105,14 @@ func Args(kind, name string, entries ...Entry) []any {
 // DB is a pool, a connection or a transaction.
 type DB interface {
 	migrations.Queryer
-	pgtx.Querier
+	pgrole.Querier
 }
 
 // Check verifies that the table exists and that the role may insert into it.
 func Check(ctx context.Context, db DB, schema string) error {
 	err := migrations.CheckFeature(ctx, db, schema, migrations.Timeline)
 	if err == nil {
-		err = pgtx.CheckPrivileges(ctx, db, schema, pgtx.TimelineGrants)
+		err = pgrole.CheckPrivileges(ctx, db, schema, pgrole.TimelineGrants)
 	}
 	if err != nil {
 		return fmt.Errorf("record the timeline (Config.Timeline): %w", err)

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/wakeup"
 )
@@ -101,5 +102,5 @@ func (s *store) queryIndexed(ctx context.Context, adds []wakeup.AddFunc) error {
 		}
 		return conn.SendBatch(ctx, &b).Close()
 	})
-	return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
+	return pgrole.WithRemedy(err, s.schema, pgrole.DispatcherGrants)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/ackafter/ackafter/internal/app/startup"
 	"github.com/ackafter/ackafter/internal/postgres/layout"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
 	"github.com/ackafter/ackafter/internal/restore/checkpointtable"
@@ -88,7 +89,7 @@ func (s *store) check(ctx context.Context) error {
 func (s *store) checkTables(ctx context.Context) (l layout.Layout, err error) {
 	err = pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) (err error) {
 		if err := migrations.CheckFeature(ctx, conn, s.schema, migrations.Outbox); err != nil {
-			return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
+			return pgrole.WithRemedy(err, s.schema, pgrole.DispatcherGrants)
 		}
 		l, err = layout.Read(ctx, conn, s.schema)
 		if err != nil {
@@ -99,7 +100,7 @@ func (s *store) checkTables(ctx context.Context) (l layout.Layout, err error) {
 				return err
 			}
 		}
-		return pgtx.CheckPrivileges(ctx, conn, s.schema, pgtx.DispatcherGrants)
+		return pgrole.CheckPrivileges(ctx, conn, s.schema, pgrole.DispatcherGrants)
 	})
 	return l, err
 }
@@ -120,7 +121,7 @@ func (s *store) transact(ctx context.Context, add func(*pgx.Batch)) error {
 	add(b)
 	b.Queue("commit")
 	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error { return conn.SendBatch(ctx, b).Close() })
-	return pgtx.WithRemedy(err, s.schema, pgtx.DispatcherGrants)
+	return pgrole.WithRemedy(err, s.schema, pgrole.DispatcherGrants)
 }
 
 // enqueueDue moves one batch of due events from outbox_scheduled to the outbox. It moves none while
@@ -155,7 +156,7 @@ func (s *store) enqueueDue(ctx context.Context, log *slog.Logger) (events int, e
 		return 0, nil // the next call skips the row, or finds it unlocked
 	}
 	if err != nil {
-		return 0, fmt.Errorf("move due events from outbox_scheduled: %w", pgtx.WithRemedy(err, s.schema, pgtx.DueEventGrants))
+		return 0, fmt.Errorf("move due events from outbox_scheduled: %w", pgrole.WithRemedy(err, s.schema, pgrole.DueEventGrants))
 	}
 	return events, nil
 }

@@ -23,7 +23,7 @@ grant all on all tables in schema %s to %s_role; grant all on all sequences in s
 	return pool
 }
 
-// Grant gives role the use of the schema, and the privileges in grants, which are by table as in pgtx.Grants.
+// Grant gives role the use of the schema, and the privileges in grants, which are by table as in pgrole.Grants.
 func (db *DB) Grant(t testing.TB, role string, grants map[string]string) {
 	t.Helper()
 	sql := "grant usage on schema %s to " + role

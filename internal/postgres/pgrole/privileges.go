@@ -1,4 +1,6 @@
-package pgtx
+// Package pgrole lists the privileges that each part of the library needs, and checks what the current role may do with
+// the tables of a schema.
+package pgrole
 
 import (
 	"context"
