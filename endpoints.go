@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 	"github.com/ackafter/ackafter/internal/workers/workertable"
 	"github.com/ackafter/ackafter/webhook"
@@ -29,7 +29,7 @@ func (w *wiring) addEndpoints(endpoints []*webhook.Endpoint, consumers []consume
 
 // endpointReporter sends the heartbeats of an endpoint that only receives.
 type endpointReporter struct {
-	endpoint sourcelink.RequestCounter
+	endpoint brokerlink.RequestCounter
 	store    heartbeat.Store
 	log      *slog.Logger
 }

@@ -6,19 +6,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // panicking is a transaction whose queued statements cannot be sent.
 type panicking struct {
-	recovery.TxControl[panicking, *Message, Failure, Verdict]
+	inboxlink.TxControl[panicking, *Message, Failure, Verdict]
 }
 
 func (panicking) Flush(context.Context, func(error) error) error { panic("wrong") }
 
 type panickingInbox struct{ Inbox[panicking] }
 
-func (panickingInbox) Control(tx panicking) recovery.TxControl[panicking, *Message, Failure, Verdict] {
+func (panickingInbox) Control(tx panicking) inboxlink.TxControl[panicking, *Message, Failure, Verdict] {
 	return tx
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
 )
 
@@ -20,12 +20,12 @@ type limitedSource struct{ consumer.Source }
 
 func (s limitedSource) Run(ctx context.Context, serve func(context.Context, consumer.Stream) error) error {
 	var near sync.Map // by Message.Raw
-	queue := sourcelink.Queue{NearLimit: func(raw any) bool {
+	queue := brokerlink.Queue{NearLimit: func(raw any) bool {
 		_, ok := near.Load(raw)
 		return ok
 	}}
 	return s.Source.Run(ctx, func(ctx context.Context, stream consumer.Stream) error {
-		return serve(sourcelink.WithQueue(ctx, queue), limitedStream{stream, &near})
+		return serve(brokerlink.WithQueue(ctx, queue), limitedStream{stream, &near})
 	})
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 const (
@@ -467,10 +467,10 @@ type lockedNext struct {
 
 func (in *lockedNext) RetrySession(subscriber string, poller stubinbox.Poller) stubinbox.RetrySession[*Tx] {
 	s := in.asideInbox.RetrySession(subscriber, poller)
-	return stubinbox.RetryFunc[*Tx](func(ctx context.Context, limits recovery.Limits, apply stubinbox.Apply[*Tx], dispose stubinbox.Dispose) stubinbox.Result {
+	return stubinbox.RetryFunc[*Tx](func(ctx context.Context, limits inboxlink.Limits, apply stubinbox.Apply[*Tx], dispose stubinbox.Dispose) stubinbox.Result {
 		if in.locked {
 			in.locked = false
-			return stubinbox.Result{Outcome: recovery.NothingDue}
+			return stubinbox.Result{Outcome: inboxlink.NothingDue}
 		}
 		res := s.Retry(ctx, limits, apply, dispose)
 		in.locked = len(res.Batch) > 0

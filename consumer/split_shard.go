@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
@@ -29,9 +29,9 @@ type shardStream struct {
 
 func (s *shardStream) Name() string { return s.split.source.Name() + shardSuffix(s.shard) }
 
-// RefuseKey implements sourcelink.KeyRefuser.
+// RefuseKey implements brokerlink.KeyRefuser.
 func (s *shardStream) RefuseKey() bool {
-	refuser, ok := unwrap.Find[sourcelink.KeyRefuser](s.split.source)
+	refuser, ok := unwrap.Find[brokerlink.KeyRefuser](s.split.source)
 	return ok && refuser.RefuseKey()
 }
 

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
@@ -24,7 +24,7 @@ const (
 // splitStream distributes the messages of one stream to a backlog per shard.
 type splitStream struct {
 	source   Stream
-	queue    sourcelink.Queue
+	queue    brokerlink.Queue
 	router   shardRouter
 	stopping chan struct{}
 	notFull  chan struct{}
@@ -162,7 +162,7 @@ func (s *splitStream) serveShard(ctx context.Context, shard string, serve func(c
 	for err == nil && ctx.Err() == nil {
 		serving, end := context.WithCancel(ctx)
 		view := &shardStream{split: s, backlog: b, shard: shard, stopping: serving.Done(), originals: map[*Message]splitMessage{}}
-		err = serve(sourcelink.WithQueue(serving, s.queue), view.withReleaser())
+		err = serve(brokerlink.WithQueue(serving, s.queue), view.withReleaser())
 		end()
 		s.requeue(b, view.close())
 	}

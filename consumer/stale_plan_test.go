@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 func TestStalePlanIsNotLoggedAsALock(t *testing.T) {
@@ -21,7 +21,7 @@ func TestStalePlanIsNotLoggedAsALock(t *testing.T) {
 				return nil
 			}
 			time.Sleep(time.Second)
-			return errors.Join(consumer.ErrContention, recovery.ErrStalePlan)
+			return errors.Join(consumer.ErrContention, inboxlink.ErrStalePlan)
 		})
 		f.broker.Publish(msg("a"))
 		f.start()

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer/internal/inflight"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
 
@@ -62,7 +62,7 @@ func (m *monitor) oldestExcusedUntil(s *streamState) time.Time {
 
 // shareExcuses lets the source of s exclude the same waits from its own check for stalls.
 func (m *monitor) shareExcuses(s *streamState) {
-	if source, ok := unwrap.Find[sourcelink.StallWatcher](s.source); ok {
+	if source, ok := unwrap.Find[brokerlink.StallWatcher](s.source); ok {
 		source.ExcuseWaits(func() time.Time { return m.oldestExcusedUntil(s) })
 	}
 }

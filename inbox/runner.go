@@ -9,7 +9,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
 	"github.com/ackafter/ackafter/internal/restore/checkpoint"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
 
@@ -42,7 +42,7 @@ func (in *Inbox) Checkpoints(subscriber string) checkpoint.Store {
 
 // Session implements [consumer.Inbox]. A session keeps its connection between transactions
 // until it is closed or other users of the pool are waiting. It is not safe for concurrent use.
-func (in *Inbox) Session(subscriber string) recovery.Session[pgx.Tx, *consumer.Message, consumer.Verdict] {
+func (in *Inbox) Session(subscriber string) inboxlink.Session[pgx.Tx, *consumer.Message, consumer.Verdict] {
 	return in.engine.Session(subscriber)
 }
 
@@ -57,7 +57,7 @@ func (in *Inbox) Process(ctx context.Context, subscriber string, ms []*consumer.
 }
 
 // Control implements [consumer.Inbox].
-func (*Inbox) Control(tx pgx.Tx) recovery.TxControl[pgx.Tx, *consumer.Message, consumer.Failure, consumer.Verdict] {
+func (*Inbox) Control(tx pgx.Tx) inboxlink.TxControl[pgx.Tx, *consumer.Message, consumer.Failure, consumer.Verdict] {
 	return txguard.ControlOf(tx)
 }
 
@@ -88,7 +88,7 @@ func (in *Inbox) SetAside(ctx context.Context, subscriber string, f consumer.Fai
 }
 
 // RetrySession implements [consumer.Inbox]. The session is not safe for concurrent use.
-func (in *Inbox) RetrySession(subscriber string, poller recovery.Poller[consumer.Failure]) recovery.RetrySession[pgx.Tx, consumer.Failure] {
+func (in *Inbox) RetrySession(subscriber string, poller inboxlink.Poller[consumer.Failure]) inboxlink.RetrySession[pgx.Tx, consumer.Failure] {
 	return in.engine.RetrySession(subscriber, poller)
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 func TestOnlyAPostponedMessageNeedsNoAction(t *testing.T) {
@@ -16,7 +16,7 @@ func TestOnlyAPostponedMessageNeedsNoAction(t *testing.T) {
 	s.MustExec(t, "update %s.failed_messages set next_attempt_at = now() + interval '1 hour'")
 	require.Contains(t, s.get(200, m1), "No action is needed")
 
-	for _, wait := range []recovery.Wait{recovery.Dependency, recovery.PostponedDependency} {
+	for _, wait := range []inboxlink.Wait{inboxlink.Dependency, inboxlink.PostponedDependency} {
 		s.MustExec(t, "update %s.failed_messages set error = $1", wait.Mark("the bank is unreachable"))
 		page := s.get(200, m1)
 		require.Contains(t, page, "Restore that dependency")

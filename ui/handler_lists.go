@@ -14,7 +14,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator"
 	"github.com/ackafter/ackafter/internal/operator/status"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // pageSize is the number of messages on a page of a list.
@@ -106,7 +106,7 @@ func (h *Handler) causes(ctx context.Context, f failures.Filter, groups []failur
 	var withoutID []failures.Match
 	for i, c := range found {
 		causes[i] = cause{Cause: c, Error: operator.Pattern(c.Signature)}
-		if recovery.MentionsNoID(c.Signature) {
+		if inboxlink.MentionsNoID(c.Signature) {
 			withoutID = append(withoutID, failures.Match{Subscriber: c.Subscriber, ID: c.Example})
 		}
 	}

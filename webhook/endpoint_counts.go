@@ -5,11 +5,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 )
 
 // Requests returns the counts that heartbeats carry to `ackafter status`. A service does not need it.
-func (e *Endpoint) Requests() sourcelink.Requests {
+func (e *Endpoint) Requests() brokerlink.Requests {
 	r := e.counts.read()
 	r.Endpoint = e.cfg.Name
 	return r
@@ -18,7 +18,7 @@ func (e *Endpoint) Requests() sourcelink.Requests {
 // requestCounts counts requests in memory, so that an unauthenticated sender causes no write. It is safe for concurrent use.
 type requestCounts struct {
 	mu         sync.Mutex
-	counts     sourcelink.Requests
+	counts     brokerlink.Requests
 	acceptedAt time.Time
 	rejectedAt time.Time
 }
@@ -45,7 +45,7 @@ func (c *requestCounts) refuse(status int) {
 	}
 }
 
-func (c *requestCounts) read() sourcelink.Requests {
+func (c *requestCounts) read() brokerlink.Requests {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := c.counts

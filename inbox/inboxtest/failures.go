@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 func failureCases[Tx any]() caseSet[Tx] {
@@ -29,29 +29,29 @@ func (s suite[Tx]) setAside(ctx context.Context, m *consumer.Message, retryIn ti
 }
 
 // retry retries the due message with a handler that returns handlerErr. It returns nil if none is due.
-func (s suite[Tx]) retry(ctx context.Context, handlerErr error, d recovery.Disposition) (given *consumer.Failure) {
+func (s suite[Tx]) retry(ctx context.Context, handlerErr error, d inboxlink.Disposition) (given *consumer.Failure) {
 	s.t.Helper()
-	session := s.Inbox.RetrySession(subscriber, recovery.Poller[consumer.Failure]{})
+	session := s.Inbox.RetrySession(subscriber, inboxlink.Poller[consumer.Failure]{})
 	defer session.Close(ctx)
-	res := session.Retry(ctx, recovery.Limits{}, func(ctx context.Context, tx Tx, batch []consumer.Failure) error {
+	res := session.Retry(ctx, inboxlink.Limits{}, func(ctx context.Context, tx Tx, batch []consumer.Failure) error {
 		given = new(batch[0])
 		return errors.Join(s.Write(ctx, tx, given.Message.ID), handlerErr)
-	}, func(f *consumer.Failure, _ error, remove func() error) recovery.Disposition {
+	}, func(f *consumer.Failure, _ error, remove func() error) inboxlink.Disposition {
 		f.Error = "later"
 		f.RetryIn = 0
 		f.Attempts++
-		if d == recovery.Removed {
+		if d == inboxlink.Removed {
 			require.NoError(s.t, remove())
 		}
 		return d
 	})
 	require.ErrorIs(s.t, res.Err, handlerErr)
-	want := recovery.Committed
+	want := inboxlink.Committed
 	switch {
 	case given == nil:
-		want = recovery.NothingDue
+		want = inboxlink.NothingDue
 	case handlerErr != nil:
-		want = recovery.Disposed
+		want = inboxlink.Disposed
 	}
 	require.Equal(s.t, want, res.Outcome)
 	return given
@@ -69,21 +69,21 @@ func (s suite[Tx]) retried(ctx context.Context) {
 	}
 	s.setAside(ctx, m, 0, consumer.Duplicate)
 	s.setAside(ctx, &consumer.Message{ID: m.ID, Hash: hash("another body")}, 0, consumer.Mismatch)
-	f := s.retry(ctx, nil, recovery.Undone)
+	f := s.retry(ctx, nil, inboxlink.Undone)
 	require.NotNil(s.t, f, "a message is due")
 	content := func(m *consumer.Message) []any { return []any{m.ID, m.Type, m.Topic, m.Key, m.Body, m.Headers} }
 	require.Equal(s.t, content(m), content(f.Message))
-	require.Nil(s.t, s.retry(ctx, nil, recovery.Undone), "no other message is due")
+	require.Nil(s.t, s.retry(ctx, nil, inboxlink.Undone), "no other message is due")
 	s.requireVerdicts(ctx, ms, consumer.Duplicate, consumer.Duplicate, consumer.Duplicate)
 	s.requireEffects(ctx, "due")
 }
 
 func (s suite[Tx]) dispositions(ctx context.Context) {
 	s.setAside(ctx, messages("a")[0], 0, consumer.SetAside)
-	s.retry(ctx, errApply, recovery.Undone)
-	require.Equal(s.t, "first", s.retry(ctx, errApply, recovery.Rewritten).Error, "after Undone")
-	require.Equal(s.t, "later", s.retry(ctx, errApply, recovery.Removed).Error, "after Stored")
-	require.Nil(s.t, s.retry(ctx, nil, recovery.Undone), "after Removed")
+	s.retry(ctx, errApply, inboxlink.Undone)
+	require.Equal(s.t, "first", s.retry(ctx, errApply, inboxlink.Rewritten).Error, "after Undone")
+	require.Equal(s.t, "later", s.retry(ctx, errApply, inboxlink.Removed).Error, "after Stored")
+	require.Nil(s.t, s.retry(ctx, nil, inboxlink.Undone), "after Removed")
 	s.requireEffects(ctx)
 	s.requireVerdicts(ctx, messages("a"), consumer.Processed)
 }

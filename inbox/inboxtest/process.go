@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 func processCases[Tx any]() caseSet[Tx] {
@@ -52,7 +52,7 @@ func (s suite[Tx]) session(ctx context.Context) {
 	session := s.Inbox.Session(subscriber)
 	defer session.Close(ctx)
 	process := func(ms, next []*consumer.Message) {
-		got, err := session.Process(ctx, ms, s.apply, func() []*consumer.Message { return next }, recovery.ClaimOptions{})
+		got, err := session.Process(ctx, ms, s.apply, func() []*consumer.Message { return next }, inboxlink.ClaimOptions{})
 		require.NoError(s.t, err)
 		require.Equal(s.t, []consumer.Verdict{consumer.Processed}, got, ms[0].ID)
 	}

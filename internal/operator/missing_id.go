@@ -1,7 +1,7 @@
 package operator
 
 import (
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
@@ -11,7 +11,7 @@ const maxMissingIDError = 2000
 // ShortError cuts an error for a table cell to n characters. The error for a missing ID stays whole,
 // because it ends with the headers among which the operator will find the ID.
 func ShortError(text string, n int) string {
-	if recovery.MentionsNoID(text) {
+	if inboxlink.MentionsNoID(text) {
 		n = maxMissingIDError
 	}
 	return plaintext.Short(text, n)

@@ -11,12 +11,12 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // unidentifiedPrefix begins the placeholder ID of a message that arrived without an ID. Unlike the
 // failure reason, the placeholder survives a failed retry.
-const unidentifiedPrefix = recovery.GeneratedIDPrefix
+const unidentifiedPrefix = inboxlink.GeneratedIDPrefix
 
 const missingIDWarning = "Warning: retrying a message without an ID can duplicate its effect, because a copy that arrives " +
 	"with its real ID may be processed too. If possible, first deploy a consumer.Config.MessageID that finds the ID."

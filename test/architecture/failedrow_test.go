@@ -13,7 +13,7 @@ import (
 )
 
 // stateOwners may spell out the states of failed_messages, and use the markers in its column error.
-const stateOwners = "internal/retry/failedrow internal/retry/recovery"
+const stateOwners = "internal/retry/failedrow internal/retry/inboxlink"
 
 var stateInSQL = regexp.MustCompile(`'behind'|reason (=|<>|in|not in) \(?'|next_attempt_at is (not )?null|unfinished > 0|waiting for a dependency: `)
 

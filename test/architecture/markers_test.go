@@ -14,7 +14,7 @@ import (
 )
 
 // markerParsers are the files that decode the states in stored error texts, each with the name of its package.
-const markerParsers = "steps/last_error.go steprow/unsettled.go recovery/marker.go replay/replay.go checkpoint/rewind.go failedrow/sql.go"
+const markerParsers = "steps/last_error.go steprow/unsettled.go inboxlink/marker.go replay/replay.go checkpoint/rewind.go failedrow/sql.go"
 
 var (
 	searchForMarker = regexp.MustCompile(`^strings\.\w+\(.*\b(UncertainText|ErrUncertain|MisfitText|ShapeText|EnteredNote|StrictNote|StepError|` +

@@ -22,7 +22,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers/kafka"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 )
@@ -166,7 +166,7 @@ func testKafkaErrors(t *testing.T, c *servers.KafkaCluster) {
 		assert.Regexp(t, want, fmt.Sprint(check(t, source)))
 		err := publish(t, publisher, timeout, "forbidden")[0]
 		assert.Regexp(t, want, fmt.Sprint(err))
-		assert.False(t, sourcelink.IsRejected(err), err)
+		assert.False(t, brokerlink.IsRejected(err), err)
 	}
 	source, _ := kafkaClients(t, c, func(k *kafka.Config) { k.Group = "forbidden" })
 	assert.Regexp(t, `group "forbidden"`, fmt.Sprint(check(t, source)))

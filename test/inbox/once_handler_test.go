@@ -12,7 +12,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // A handler that keeps the call of Once from an earlier loop would find the inbox's own record, and
@@ -53,7 +53,7 @@ func TestOnceRejectsTheMessageOfItsHandler(t *testing.T) {
 	require.NoError(t, err)
 	f, err := stubinbox.RetryOne(b.ctx, b.Inbox, subscriber,
 		func(ctx context.Context, tx pgx.Tx, f consumer.Failure) error { return check(ctx, tx, f.Message.ID) },
-		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
+		func(*consumer.Failure, error, func() error) inboxlink.Disposition { return inboxlink.Undone })
 	require.NoError(t, err)
 	require.NotNil(t, f)
 }

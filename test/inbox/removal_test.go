@@ -10,7 +10,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 func TestRemovalSparesOtherRecords(t *testing.T) {
@@ -19,9 +19,9 @@ func TestRemovalSparesOtherRecords(t *testing.T) {
 	b.MustExec(t, "insert into %s.processed_messages (subscriber_id, message_id) values ('other', 'm1'), ($1, 'm2')", subscriber)
 	_, _ = stubinbox.RetryOne(b.ctx, b.Inbox, subscriber,
 		func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
-		func(_ *consumer.Failure, _ error, remove func() error) recovery.Disposition {
+		func(_ *consumer.Failure, _ error, remove func() error) inboxlink.Disposition {
 			require.NoError(t, remove())
-			return recovery.Removed
+			return inboxlink.Removed
 		})
 	b.requireAside(0)
 	require.Equal(t, 2, b.Processed(t))

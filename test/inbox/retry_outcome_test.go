@@ -11,7 +11,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // The runner reports a message as stored because of the outcome alone.
@@ -19,19 +19,19 @@ func TestRetryNamesWhatItHasCommitted(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		constraint string // of failed_messages
-		want       recovery.Outcome
+		want       inboxlink.Outcome
 		wantErr    error
 		attempts   int
 	}{
-		"the failure is stored":   {"true", recovery.Disposed, errHandler, 4},
-		"the failure is rejected": {"attempts < 4", recovery.DisposeFailed, consumer.ErrRefused, 3},
-		"the lease is rejected":   {"unfinished = 0", recovery.TakeFailed, consumer.ErrRefused, 3},
+		"the failure is stored":   {"true", inboxlink.Disposed, errHandler, 4},
+		"the failure is rejected": {"attempts < 4", inboxlink.DisposeFailed, consumer.ErrRefused, 3},
+		"the lease is rejected":   {"unfinished = 0", inboxlink.TakeFailed, consumer.ErrRefused, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newFixture(t, inbox.Config{})
 			b.setAside(failure(sample("m1"), 0))
 			b.MustExec(t, "alter table %s.failed_messages add check ("+c.constraint+")")
-			res := b.RetrySession(subscriber, stubinbox.Poller{}).Retry(b.ctx, recovery.Limits{},
+			res := b.RetrySession(subscriber, stubinbox.Poller{}).Retry(b.ctx, inboxlink.Limits{},
 				func(context.Context, pgx.Tx, []consumer.Failure) error { return errHandler }, again)
 			require.Equal(t, c.want, res.Outcome)
 			require.ErrorIs(t, res.Err, c.wantErr)
@@ -53,12 +53,12 @@ func TestFailedBatchOfRetriesRunsOnlyTheBlamedMessageAlone(t *testing.T) {
 	var blamed string
 	s := b.RetrySession(subscriber, stubinbox.Poller{Blamed: func(error) string { return blamed }})
 	defer s.Close(b.ctx)
-	limits := recovery.Limits{MaxBatch: 4, More: func() bool { return true }}
+	limits := inboxlink.Limits{MaxBatch: 4, More: func() bool { return true }}
 	res := s.Retry(b.ctx, limits, func(_ context.Context, _ pgx.Tx, batch []consumer.Failure) error {
 		blamed = batch[0].Message.ID
 		return errHandler
 	}, nil)
-	require.Equal(t, recovery.BatchFailed, res.Outcome)
+	require.Equal(t, inboxlink.BatchFailed, res.Outcome)
 	require.Len(t, res.Batch, 4)
 	b.requireAside(4)
 

@@ -14,7 +14,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // planFixture retries on one connection, in a table whose statistics change only when the test says so.
@@ -41,7 +41,7 @@ func newPlanFixture(t *testing.T) *planFixture {
 
 // retry takes up to maxBatch messages, and none in advance.
 func (b *planFixture) retry(poller stubinbox.Poller, maxBatch int) stubinbox.Result {
-	limits := recovery.Limits{MaxBatch: maxBatch, More: func() bool { return false }}
+	limits := inboxlink.Limits{MaxBatch: maxBatch, More: func() bool { return false }}
 	res := b.oneConnection.RetrySession("billing", poller).Retry(b.t.Context(), limits,
 		func(ctx context.Context, tx pgx.Tx, _ []consumer.Failure) error {
 			// The first view has what this connection has not yet reported to the second.
@@ -51,7 +51,7 @@ func (b *planFixture) retry(poller stubinbox.Poller, maxBatch int) stubinbox.Res
 				from pg_stat_xact_user_tables own join pg_stat_user_tables reported using (relid)
 				where relid = $1::text::regclass`, b.Table("failed_messages")).Scan(&b.rowsRead, &b.otherScans)
 		},
-		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
+		func(*consumer.Failure, error, func() error) inboxlink.Disposition { return inboxlink.Undone })
 	require.NoError(b.t, res.Err)
 	return res
 }
@@ -173,7 +173,7 @@ func TestSingleRetryReadsFewPages(t *testing.T) {
 			b.MustExec(t, "create table %s.saved as table %s.failed_messages")
 			fail := func() {
 				_, err := stubinbox.RetryOne(b.ctx, b.oneConnection, "billing", func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
-					func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Rewritten })
+					func(*consumer.Failure, error, func() error) inboxlink.Disposition { return inboxlink.Rewritten })
 				require.ErrorIs(t, err, errHandler)
 			}
 			// What a vacuum leaves depends on the snapshots of other tests, so the test sets the statistics.

@@ -20,7 +20,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 const forGood = -1
@@ -44,9 +44,9 @@ func (b *fixture) retry(f func(ctx context.Context, tx pgx.Tx) error) (*consumer
 }
 
 // again counts an attempt and makes the message due immediately.
-func again(f *consumer.Failure, err error, _ func() error) recovery.Disposition {
+func again(f *consumer.Failure, err error, _ func() error) inboxlink.Disposition {
 	f.Error, f.Attempts, f.RetryIn = err.Error(), f.Attempts+1, 0
-	return recovery.Rewritten
+	return inboxlink.Rewritten
 }
 
 func succeed(context.Context, pgx.Tx) error { return nil }
@@ -213,7 +213,7 @@ func TestSetAsideNotCounted(t *testing.T) {
 	b := newFixture(t, inbox.Config{})
 	b.setAside(failure(sample("m1"), 0))
 	_, err := stubinbox.RetryOne(b.ctx, b.Inbox, subscriber, func(context.Context, pgx.Tx, consumer.Failure) error { return errHandler },
-		func(*consumer.Failure, error, func() error) recovery.Disposition { return recovery.Undone })
+		func(*consumer.Failure, error, func() error) inboxlink.Disposition { return inboxlink.Undone })
 	require.ErrorIs(t, err, errHandler)
 	require.Equal(t, 3, b.Int(t, "select attempts from %s.failed_messages"))
 }
@@ -461,7 +461,7 @@ func (in *lostResponseInbox) Session(subscriber string) stubinbox.Session[pgx.Tx
 }
 
 func (s forgetfulSession) Process(ctx context.Context, ms []*consumer.Message,
-	apply func(context.Context, pgx.Tx, []*consumer.Message) error, next func() []*consumer.Message, options recovery.ClaimOptions) ([]consumer.Verdict, error) {
+	apply func(context.Context, pgx.Tx, []*consumer.Message) error, next func() []*consumer.Message, options inboxlink.ClaimOptions) ([]consumer.Verdict, error) {
 	vs, err := s.Session.Process(ctx, ms, apply, next, options)
 	if err == nil && !s.in.lost.Swap(true) {
 		s.Close(ctx)

@@ -9,15 +9,15 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/retry/failedrow"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 func TestErrorTextDoesNotLiftThePostponeLimit(t *testing.T) {
 	t.Parallel()
 	for name, text := range map[string]string{
-		"dependency":           recovery.DependencyPrefix + "the invoice",
-		"postponed dependency": recovery.PostponedDependencyPrefix + "the invoice",
-		"found ID":             recovery.MarkIDFound("the invoice"),
+		"dependency":           inboxlink.DependencyPrefix + "the invoice",
+		"postponed dependency": inboxlink.PostponedDependencyPrefix + "the invoice",
+		"found ID":             inboxlink.MarkIDFound("the invoice"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {

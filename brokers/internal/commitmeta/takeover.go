@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ackafter/ackafter/brokers"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 )
 
 // Group is what a source knows about its group at startup.
@@ -45,7 +45,7 @@ func (g Group) CheckTakeover(ctx context.Context) error {
 	var unread []Topic
 	isTakeover := false
 	for _, t := range unmarked {
-		read, err := sourcelink.HasRead(ctx, g.Name, t.Name) // a reset of the offsets, as in a mirror, erases their metadata
+		read, err := brokerlink.HasRead(ctx, g.Name, t.Name) // a reset of the offsets, as in a mirror, erases their metadata
 		if err != nil {
 			return brokers.Outage(err, "read the checkpoints: %v", err)
 		}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // This file implements consumer.TooEarly. When a retry of the head of a key is too early, the first row of the next
@@ -18,7 +18,7 @@ import (
 // No row changes its place.
 
 func isEarly(f *consumer.Failure) bool {
-	return recovery.Stored{Reason: string(f.Reason), Error: f.Error}.Wait() == recovery.Early
+	return inboxlink.Stored{Reason: string(f.Reason), Error: f.Error}.Wait() == inboxlink.Early
 }
 
 // keepBehindIfEarly makes a message that was too early in its turn wait for the next one, and keep its age. With a

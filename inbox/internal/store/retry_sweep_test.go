@@ -12,7 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // slowSweep adds a delay on the server to the statement that unblocks messages.
@@ -39,6 +39,6 @@ func TestSlowSweepLeavesTimeForRetries(t *testing.T) {
 	in, err := New(pool, Config{Schema: db.Schema})
 	require.NoError(t, err)
 	began := time.Now()
-	require.NoError(t, in.RetrySession("billing", stubinbox.Poller{}).Retry(t.Context(), recovery.Limits{}, nil, nil).Err)
+	require.NoError(t, in.RetrySession("billing", stubinbox.Poller{}).Retry(t.Context(), inboxlink.Limits{}, nil, nil).Err)
 	require.Greater(t, in.stateOf("billing").sweeper.next.Sub(began), 3*sweepInterval)
 }

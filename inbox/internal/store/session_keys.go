@@ -12,7 +12,7 @@ import (
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // A new message and a delayed retry of its key exclude each other through an advisory lock on the key,
@@ -32,7 +32,7 @@ const maxKeyLocks = 64
 // Behind implements inbox.Inbox.Behind.
 func (in *Inbox) Behind(ctx context.Context, tx pgx.Tx, subscriber string, m *consumer.Message) (behind bool, err error) {
 	if keys := txguard.AttemptOf(tx).Keys; keys != nil {
-		return keys[string(m.Key)] != recovery.Free, nil
+		return keys[string(m.Key)] != inboxlink.Free, nil
 	}
 	err = tx.QueryRow(ctx, in.expand(behindSQL), subscriber, m.Key).Scan(&behind)
 	return behind, err
@@ -40,8 +40,8 @@ func (in *Inbox) Behind(ctx context.Context, tx pgx.Tx, subscriber string, m *co
 
 // claimedKeys is what a claim learned about the keys of its messages.
 type claimedKeys struct {
-	states   map[string]recovery.KeyState // lacks free keys; nil without KeepOrder
-	unlocked map[string]bool              // keys that need the lock and did not get it
+	states   map[string]inboxlink.KeyState // lacks free keys; nil without KeepOrder
+	unlocked map[string]bool               // keys that need the lock and did not get it
 }
 
 func (k *claimedKeys) setUnlocked(key []byte) {
@@ -81,7 +81,7 @@ func (s *session) addKeyWait(p *pipeline.Pipeline, c *claim) {
 func (s *session) addKeyLookup(p *pipeline.Pipeline, c *claim) {
 	keys := distinctKeys(c.ms)
 	if s.options.KeepOrder {
-		c.keys.states = map[string]recovery.KeyState{}
+		c.keys.states = map[string]inboxlink.KeyState{}
 	}
 	keepOrder := strconv.FormatBool(s.options.KeepOrder)
 	switch {
@@ -108,15 +108,15 @@ func (k *claimedKeys) scan(values [][]byte) {
 	if k.states == nil {
 		return
 	}
-	k.states[string(key)] = recovery.Blocked
+	k.states[string(key)] = inboxlink.Blocked
 	if isTrue(draining) {
-		k.states[string(key)] = recovery.Draining
+		k.states[string(key)] = inboxlink.Draining
 	}
 }
 
 func isTrue(value []byte) bool { return len(value) == 1 && value[0] == 1 }
 
-// checkKeysFree returns an error that wraps a *recovery.BusyError if one of ms could overlap a retry.
+// checkKeysFree returns an error that wraps a *inboxlink.BusyError if one of ms could overlap a retry.
 // With KeepOrder, the runner starts no message whose key has a stored one.
 func (s *session) checkKeysFree(c *claim, ms []*consumer.Message) error {
 	if s.options.KeepOrder || len(c.keys.unlocked) == 0 {
@@ -125,7 +125,7 @@ func (s *session) checkKeysFree(c *claim, ms []*consumer.Message) error {
 	if !slices.ContainsFunc(ms, func(m *consumer.Message) bool { return c.keys.unlocked[string(m.Key)] }) {
 		return nil
 	}
-	return fmt.Errorf("inbox: claim: %w: %w", consumer.ErrContention, &recovery.BusyError{Keys: c.keys.unlocked})
+	return fmt.Errorf("inbox: claim: %w: %w", consumer.ErrContention, &inboxlink.BusyError{Keys: c.keys.unlocked})
 }
 
 // knownDuplicates returns the plain duplicates among c.ms, if the runner needs them before the commit.
@@ -161,7 +161,7 @@ func (k *claimedKeys) keysToUnblock(fs []consumer.Failure) [][]byte {
 	var ms []*consumer.Message
 	for _, f := range fs {
 		key := f.Message.Key
-		if f.Reason == consumer.ReasonBehind && (k.states[string(key)] != recovery.Blocked || k.unlocked[string(key)]) {
+		if f.Reason == consumer.ReasonBehind && (k.states[string(key)] != inboxlink.Blocked || k.unlocked[string(key)]) {
 			ms = append(ms, f.Message)
 		}
 	}

@@ -5,15 +5,15 @@ import (
 	"slices"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 )
 
-// addSQSLookup makes each SNS notification a duplicate if it has a record under its ID from SQS; see sourcelink.IDInSQS.
+// addSQSLookup makes each SNS notification a duplicate if it has a record under its ID from SQS; see brokerlink.IDInSQS.
 func (s *session) addSQSLookup(p *pipeline.Pipeline, c *claim) {
 	var bySQS map[string]string // ID from SQS to ID from SNS
 	for _, m := range c.ms {
-		id := sourcelink.IDInSQS(m.Position, m.ID)
+		id := brokerlink.IDInSQS(m.Position, m.ID)
 		if id == "" || id == m.ID {
 			continue
 		}

@@ -85,7 +85,7 @@ from (
 	union all
 	(select from {failed} where subscriber_id = $1::text and ` + failedrow.BehindAsRange + ` order by reason limit 1000000)) waiting`
 
-// blockedSQL returns the heads with the most rows behind them, for recovery.BlockedKey. It leaves out a
+// blockedSQL returns the heads with the most rows behind them, for inboxlink.BlockedKey. It leaves out a
 // head that will be retried, unless a row has waited behind it for a minute.
 const blockedSQL = `select message_id, reason, left(error, 1000), waiting, count(*) over ()
 from (select sha256(message_key) as key, count(*) as waiting, min(failed_at) as since

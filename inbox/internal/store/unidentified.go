@@ -11,7 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // Claim implements inbox.Inbox.Claim.
@@ -55,7 +55,7 @@ func (in *Inbox) Claim(ctx context.Context, tx pgx.Tx, subscriber string, m *con
 //
 // Both prefixes, positionID and BodyHash are stored data.
 const (
-	unidentifiedPrefix = recovery.GeneratedIDPrefix
+	unidentifiedPrefix = inboxlink.GeneratedIDPrefix
 	positionPrefix     = unidentifiedPrefix + "applied:"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/sqlscan"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // In the mode cache_describe, pgx asks for the formats of the columns that a query had at its first use, and the
@@ -19,7 +19,7 @@ import (
 // binary data, which decode would return as if it were text.
 
 // errStaleFormat is contention, because it occurs once on each connection and must use no attempt.
-var errStaleFormat = fmt.Errorf("%w: %w", consumer.ErrContention, recovery.ErrStalePlan)
+var errStaleFormat = fmt.Errorf("%w: %w", consumer.ErrContention, inboxlink.ErrStalePlan)
 
 // hasStaleFormat reports whether decode would misread the values of column.
 func hasStaleFormat(column pgconn.FieldDescription) bool {

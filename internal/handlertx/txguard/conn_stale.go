@@ -5,7 +5,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // stalePlanError is contention, so that it uses no attempt, but its text does not suggest a lock.
@@ -18,11 +18,11 @@ type stalePlanError struct{ err error }
 
 func (e *stalePlanError) Error() string {
 	return fmt.Sprintf("%v; if that persists, restart the app; behind PgBouncer, do so with default_query_exec_mode=cache_describe "+
-		"(docs/deploying.md#pgbouncer): %v", recovery.ErrStalePlan, e.err)
+		"(docs/deploying.md#pgbouncer): %v", inboxlink.ErrStalePlan, e.err)
 }
 
 func (e *stalePlanError) Unwrap() []error {
-	return []error{consumer.ErrContention, recovery.ErrStalePlan, e.err}
+	return []error{consumer.ErrContention, inboxlink.ErrStalePlan, e.err}
 }
 
 // stalePlan returns nil unless a stale plan has failed the handler's last statement.

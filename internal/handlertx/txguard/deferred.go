@@ -17,7 +17,7 @@ type Deferred struct {
 	Statements []pipeline.Statement
 	queued     []queuedStatement // the source of each statement
 	Deadline   time.Time         // of the handlers' context
-	onError    func(error) error // see recovery.TxControl.Flush
+	onError    func(error) error // see inboxlink.TxControl.Flush
 }
 
 // Encoder builds Deferred values in reused memory. Each is valid until the next transaction.

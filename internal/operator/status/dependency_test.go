@@ -8,7 +8,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/operator/status"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 func TestLongWaitForADependencyIsReported(t *testing.T) {
@@ -19,7 +19,7 @@ func TestLongWaitForADependencyIsReported(t *testing.T) {
 			message_type, topic, header_keys, header_values, position)
 		values ('billing', 'charge', 'waiting', 'no order yet', 0, now() - interval '10 minutes', now() + interval '20 seconds', '', '', '{}', '{}', '')`)
 	require.Empty(t, waitWarnings(t, db), "the handler has chosen to wait")
-	db.MustExec(t, `update %s.failed_messages set error = $1`, recovery.DependencyPrefix+"the provider is unreachable")
+	db.MustExec(t, `update %s.failed_messages set error = $1`, inboxlink.DependencyPrefix+"the provider is unreachable")
 	require.Len(t, waitWarnings(t, db), 1)
 	require.Contains(t, waitWarnings(t, db)[0], "the provider is unreachable")
 }
@@ -34,7 +34,7 @@ func TestOutageOfAPostponedMessageIsNotDatedFromItsPostponement(t *testing.T) {
 				message_key, message_type, topic, header_keys, header_values, position)
 			values ('billing', $1, $2, $3, 0, now() - interval '5 hours', `+nextAttempt+`, 'order 7', '', '', '{}', '{}', '')`, id, reason, text)
 	}
-	store("charge", "waiting", recovery.PostponedDependency.Mark("the provider is unreachable"), "now() + interval '20 seconds'")
+	store("charge", "waiting", inboxlink.PostponedDependency.Mark("the provider is unreachable"), "now() + interval '20 seconds'")
 	require.Empty(t, waitWarnings(t, db))
 
 	store("refund", "behind", "", "null")
@@ -51,7 +51,7 @@ func TestHandlerThatIsTooEarlyIsNotAdvisedToReturnThat(t *testing.T) {
 	db.MustExec(t, `insert into %s.failed_messages (subscriber_id, message_id, reason, error, next_attempt_at, attempts, failed_at,
 			message_key, message_type, topic, header_keys, header_values, position)
 		select 'catalog', m.*, 0, now() - interval '5 hours', 'product 7', '', 'updated', '{}', '{}', ''
-		from (values ('first', 'waiting', $1, now() + interval '20 seconds'), ('second', 'behind', '', null)) m`, recovery.Early.Mark("no product"))
+		from (values ('first', 'waiting', $1, now() + interval '20 seconds'), ('second', 'behind', '', null)) m`, inboxlink.Early.Mark("no product"))
 	s, err := status.Read(t.Context(), db.Pool, db.Schema)
 	require.NoError(t, err)
 	i := slices.IndexFunc(s.Findings, func(f status.Finding) bool { return f.Code == status.KeyPostponed })

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 )
 
 // This file describes the requests of webhook endpoints, which their processes count in memory.
@@ -29,7 +29,7 @@ func (e Endpoint) String() string {
 
 // endpointProcess is the report of one process.
 type endpointProcess struct {
-	sourcelink.Requests
+	brokerlink.Requests
 	seenAt time.Time
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
@@ -29,14 +29,14 @@ func (s *Subscriber) mainError() string {
 }
 
 func shortError(text string) string {
-	if recovery.IsNoID(text) {
+	if inboxlink.IsNoID(text) {
 		return plaintext.Short(text, 600) // the error ends with the message's headers, which show the remedy
 	}
 	return plaintext.Short(text, 200)
 }
 
 // missedID reports whether the latest failure of w was a message without an ID.
-func (w Worker) missedID() bool { return recovery.IsNoID(w.LastError) }
+func (w Worker) missedID() bool { return inboxlink.IsNoID(w.LastError) }
 
 // Failing reports whether the failure ratio of s is critical.
 func (s *Subscriber) Failing() bool {

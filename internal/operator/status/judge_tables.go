@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
@@ -18,7 +18,7 @@ import (
 func (s *Status) link() {
 	for _, sub := range s.Destinations {
 		destination, _ := Destination(sub.Name)
-		consumer := s.consumerOf(sub.Name, sourcelink.LocalSubscription(destination))
+		consumer := s.consumerOf(sub.Name, brokerlink.LocalSubscription(destination))
 		hasMovedToBroker := consumer != nil && consumer.Running == 0 && sub.Running > 0
 		if consumer == nil || hasMovedToBroker {
 			continue
@@ -52,7 +52,7 @@ func (s *Status) webhookQueue(source string) *Queue {
 }
 
 func (s *Status) webhookConsumer(source string) *Subscriber {
-	return s.consumerOf("webhook "+source, sourcelink.WebhookSubscriptionPrefix(source))
+	return s.consumerOf("webhook "+source, brokerlink.WebhookSubscriptionPrefix(source))
 }
 
 // consumerOf returns the subscriber that reads a table, or that has read it last, or nil. Behind a

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/restore/checkpoint"
 	"github.com/ackafter/ackafter/internal/restore/checkpointtable"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
@@ -59,7 +59,7 @@ func (w Worker) kafkaGroup() string {
 	if len(w.Subscriptions) == 0 {
 		return ""
 	}
-	return sourcelink.ParseSubscription(w.Subscriptions[0]).KafkaGroup
+	return brokerlink.ParseSubscription(w.Subscriptions[0]).KafkaGroup
 }
 
 // omitsPartitions reports whether w has a partition whose lag it does not know.
@@ -151,7 +151,7 @@ func (j *subscriberJudge) sharedSource() {
 	}
 }
 
-var processSuffix = regexp.MustCompile(sourcelink.ProcessSuffix)
+var processSuffix = regexp.MustCompile(brokerlink.ProcessSuffix)
 
 // sharedWith returns a subscription that running workers of both subscribers have, or "". Subscribers of one process share none,
 // because they are the shards of a consumer.Split, which divides the messages on purpose.

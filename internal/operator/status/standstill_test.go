@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // storedRows returns n rows of failed_messages that were stored at even intervals. They take turns with the given
@@ -39,7 +39,7 @@ func TestNothingSucceeds(t *testing.T) {
 		return storedRows("billing", "waiting", text, n, keys, from, "5 s")
 	}
 	worker := running("billing", ago)
-	down := recovery.Dependency.Mark("refused")
+	down := inboxlink.Dependency.Mark("refused")
 
 	add("five keys", "critical failure_ratio", worker, failed(15, 5, "25 s"))
 	add("two keys", "warning retrying", worker, failed(15, 2, "25 s"))
@@ -67,7 +67,7 @@ func TestNothingSucceeds(t *testing.T) {
 	add("a used-up quota, and blocked keys", "warning key_postponed, warning key_postponed", worker, waiting("status 429", 50, 20, "3 h"))
 	add("a rate limit that lets some messages through", "ok", running("billing", succeeds), overQuota)
 	add("a few postponed messages in a quiet night", "ok", worker, waiting("no order yet", 3, 3, "3 h"))
-	add("a postponed message has just met an outage", "ok", worker, waiting(recovery.PostponedDependency.Mark("refused"), 1, 1, "10 min"))
+	add("a postponed message has just met an outage", "ok", worker, waiting(inboxlink.PostponedDependency.Mark("refused"), 1, 1, "10 min"))
 	add("behind postponed messages", "warning key_postponed", worker, waiting("no order yet", 50, 5, "10 min"))
 	deadLetters := running("billing", ago+`, "failed_seconds": [900, 500, 100], "recent_failed": 1`)
 	add("dead letters", "critical failure_ratio", deadLetters)

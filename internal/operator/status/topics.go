@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 )
 
 // partitionName matches the name of a Kafka source's stream, such as "payments/3".
@@ -45,7 +45,7 @@ func (s *Subscriber) Topics() []string {
 	topics := append(s.KafkaTopics(), s.jobs...)
 	for _, w := range s.alive() {
 		for _, subscription := range w.Subscriptions {
-			if topic := topicOf(sourcelink.ParseSubscription(subscription)); topic != "" {
+			if topic := topicOf(brokerlink.ParseSubscription(subscription)); topic != "" {
 				topics = append(topics, topic)
 			}
 		}
@@ -55,7 +55,7 @@ func (s *Subscriber) Topics() []string {
 }
 
 // topicOf returns the topic of the messages of a subscription, or "" if that does not reveal it.
-func topicOf(s sourcelink.Subscription) string {
+func topicOf(s brokerlink.Subscription) string {
 	if partitionName.MatchString(s.KafkaTopic + "/0") { // not a pattern
 		return s.KafkaTopic
 	}
@@ -63,7 +63,7 @@ func topicOf(s sourcelink.Subscription) string {
 }
 
 func isWebhook(subscription string) bool {
-	return sourcelink.ParseSubscription(subscription).Webhook != ""
+	return brokerlink.ParseSubscription(subscription).Webhook != ""
 }
 
 // readsOnlyWebhooks reports whether s has running workers, all of which read nothing but webhook sources.

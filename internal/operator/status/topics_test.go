@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/restore/checkpoint"
 	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 )
@@ -45,8 +45,8 @@ func TestPauseDoubt(t *testing.T) {
 	t.Parallel()
 	kafka := subscriberWith(heartbeat.Sample{Streams: []string{"orders/0"}, StreamCount: 1})
 	manyPartitions := subscriberWith(heartbeat.Sample{Streams: []string{"orders/0"}, StreamCount: 90,
-		Subscriptions: sourcelink.KafkaSubscriptions([]string{"kafka:9092"}, "billing", []string{"orders", "refunds", "eu-.*"})})
-	webhooks := subscriberWith(heartbeat.Sample{Subscriptions: []string{sourcelink.WebhookSubscriptionPrefix("shop") + " in db"}})
+		Subscriptions: brokerlink.KafkaSubscriptions([]string{"kafka:9092"}, "billing", []string{"orders", "refunds", "eu-.*"})})
+	webhooks := subscriberWith(heartbeat.Sample{Subscriptions: []string{brokerlink.WebhookSubscriptionPrefix("shop") + " in db"}})
 	queue := subscriberWith(heartbeat.Sample{Subscriptions: []string{`queue "payments" in the vhost "/" at rabbit:5672`}})
 	require.Equal(t, []string{"orders", "refunds"}, manyPartitions.Topics())
 

@@ -11,7 +11,7 @@ import (
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/retry/failedrow"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // The table gets every combination of reason, marker, schedule and lease.
@@ -21,10 +21,10 @@ func TestSQLAndGoAgree(t *testing.T) {
 	texts := []string{
 		"",
 		"no order yet",
-		recovery.Dependency.Mark("the bank is down"),
-		recovery.PostponedDependency.Mark("the bank is down"),
-		recovery.Cause("waiting", recovery.DependencyPrefix+"order 8"),
-		"not " + recovery.DependencyPrefix,
+		inboxlink.Dependency.Mark("the bank is down"),
+		inboxlink.PostponedDependency.Mark("the bank is down"),
+		inboxlink.Cause("waiting", inboxlink.DependencyPrefix+"order 8"),
+		"not " + inboxlink.DependencyPrefix,
 	}
 	db.MustExec(t, `with combinations as (select (row_number() over ())::text as id, *
 	from unnest($1::text[]) reason, unnest($2::text[]) error, unnest('{null,-1 day,1 day}'::interval[]) delay, generate_series(0, 1) unfinished),
@@ -41,9 +41,9 @@ select 'billing', id, reason, error, 1, unfinished, now() + delay, '', '', '{}',
 	is := func(state failedrow.State) func(row) bool {
 		return func(r row) bool { return r.State() == state }
 	}
-	waitsAs := func(waits ...recovery.Wait) func(row) bool {
+	waitsAs := func(waits ...inboxlink.Wait) func(row) bool {
 		return func(r row) bool {
-			stored := recovery.Stored{Reason: string(r.Reason), Error: r.Error, Attempts: 1}
+			stored := inboxlink.Stored{Reason: string(r.Reason), Error: r.Error, Attempts: 1}
 			return r.Scheduled && slices.Contains(waits, stored.Wait())
 		}
 	}
@@ -55,8 +55,8 @@ select 'billing', id, reason, error, 1, unfinished, now() + delay, '', '', '{}',
 		failedrow.AwaitsDependency:  is(failedrow.StateAwaitsDependency),
 		"not (" + otherStates + ")": is(failedrow.StateRetrying),
 
-		failedrow.BeganPostponed: waitsAs(recovery.Postponed, recovery.PostponedDependency),
-		failedrow.BeganInOutage:  waitsAs(recovery.Dependency),
+		failedrow.BeganPostponed: waitsAs(inboxlink.Postponed, inboxlink.PostponedDependency),
+		failedrow.BeganInOutage:  waitsAs(inboxlink.Dependency),
 
 		failedrow.BehindAsRange: is(failedrow.StateBehind),
 		failedrow.NotBehind:     func(r row) bool { return r.State() != failedrow.StateBehind },

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 // State is one of the states in the package comment.
@@ -50,8 +50,8 @@ func (r Row) Cause() string {
 	return r.stored().Cause()
 }
 
-func (r Row) stored() recovery.Stored {
-	return recovery.Stored{Reason: string(r.Reason), Error: r.Error}
+func (r Row) stored() inboxlink.Stored {
+	return inboxlink.Stored{Reason: string(r.Reason), Error: r.Error}
 }
 
 // Reasons returns every value of the column reason.

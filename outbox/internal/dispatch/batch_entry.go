@@ -11,7 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/tables/outboxrow"
 	"github.com/ackafter/ackafter/internal/util/backoff"
 )
@@ -113,7 +113,7 @@ func (e *entry) fail(err error, schedule retrySchedule) {
 	text := strings.ToValidUTF8(strings.ReplaceAll(fmt.Sprintf("%.4000s", err), "\x00", `\x00`), "\uFFFD")
 	e.state = failed
 	e.failure = &failure{reason: consumer.ReasonFailed, text: text, attempts: e.Attempt}
-	if consumer.IsPermanent(err) || sourcelink.IsRejected(err) {
+	if consumer.IsPermanent(err) || brokerlink.IsRejected(err) {
 		e.failure.reason = consumer.ReasonPermanent
 	}
 	if delay, ok := schedule.next(&e.Message, err); ok {

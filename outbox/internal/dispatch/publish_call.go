@@ -11,7 +11,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 )
 
 var errGoexit = errors.New("the publisher called runtime.Goexit")
@@ -31,7 +31,7 @@ type call struct {
 	began   time.Time
 	id      int64 // zero unless the call is detached
 
-	progress sourcelink.ProgressWatch
+	progress brokerlink.ProgressWatch
 
 	done chan struct{}
 	// These are valid once done is closed.
@@ -65,7 +65,7 @@ func (c *call) run(ctx context.Context, cfg *Config, h *health) {
 	}
 	// recover does not detect runtime.Goexit, so the fault is set first, and cleared if Publish returns.
 	c.fault = errGoexit
-	c.results = publishObserved(sourcelink.WithProgressWatch(ctx, &c.progress), cfg, ms)
+	c.results = publishObserved(brokerlink.WithProgressWatch(ctx, &c.progress), cfg, ms)
 	c.fault = nil
 	for _, result := range c.results {
 		if result != nil && !errors.Is(result, brokers.ErrNotSent) {

@@ -1,6 +1,6 @@
 package dispatch
 
-import "github.com/ackafter/ackafter/internal/broker/sourcelink"
+import "github.com/ackafter/ackafter/internal/brokerlink"
 
 // The limits of a window, in addition to one full batch for each of Config.Workers.
 const (
@@ -15,7 +15,7 @@ const (
 // window measures the unconfirmed work of a whole destination. The limit of each target does not bound that work,
 // because there may be a routing key per event.
 //
-// A window counts the detached calls that wait for a busy broker; see sourcelink.CallProgress. A call that waits for a
+// A window counts the detached calls that wait for a busy broker; see brokerlink.CallProgress. A call that waits for a
 // stuck target leaves the window, so that it does not block the other targets.
 //
 // A batch makes one call for all shared targets, but one for each other target. Such a call with few events counts only
@@ -25,7 +25,7 @@ type window struct {
 	workers   int
 	batchSize int
 
-	callParts  int // a whole call has sourcelink.FewEvents parts
+	callParts  int // a whole call has brokerlink.FewEvents parts
 	events     int // that wait for the broker
 	hasRetries bool
 	hasBacklog bool
@@ -39,16 +39,16 @@ func (w *window) count(c *call) {
 		return
 	}
 	if c.shared {
-		w.callParts += sourcelink.FewEvents
+		w.callParts += brokerlink.FewEvents
 	} else {
-		w.callParts += min(waiting, sourcelink.FewEvents)
+		w.callParts += min(waiting, brokerlink.FewEvents)
 	}
 	w.events += waiting
 	w.hasRetries = w.hasRetries || c.retry
 	w.hasBacklog = w.hasBacklog || c.backlog
 }
 
-func (w *window) calls() int { return w.callParts / sourcelink.FewEvents }
+func (w *window) calls() int { return w.callParts / brokerlink.FewEvents }
 
 // crowded reports whether the remaining room must be left to the targets that have no slow call.
 func (w *window) crowded() bool {

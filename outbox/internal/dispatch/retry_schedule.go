@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 )
 
 // retrySchedule decides when a failed event is retried. An event blocks its key only while it has a next
@@ -23,14 +23,14 @@ func newRetrySchedule(c Config) retrySchedule {
 	first := []time.Duration{time.Second, 5 * time.Second, 30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 	return retrySchedule{
 		delays:  append(first, slices.Repeat([]time.Duration{time.Hour}, 72)...),
-		endless: !sourcelink.HasForeignReceivers(c.Publisher),
+		endless: !brokerlink.HasForeignReceivers(c.Publisher),
 	}
 }
 
 // next returns the delay after m has failed with err, or false if m is given up.
 func (s retrySchedule) next(m *consumer.Message, err error) (delay time.Duration, ok bool) {
 	hasKey := len(m.Key) > 0
-	rejected := sourcelink.IsRejected(err)
+	rejected := brokerlink.IsRejected(err)
 	switch {
 	case consumer.IsPermanent(err), rejected && !hasKey:
 		return 0, false

@@ -1,7 +1,7 @@
 package dispatch
 
 import (
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/restore/replay"
 )
 
@@ -69,7 +69,7 @@ const eventColumns = `shard, destination, id, aggregatetype, aggregateid, type, 
 // checks not_before again, because after a wait it may see a rescheduled version of the row. Events
 // get a new created_at, because receivers may reject old messages. One that was due before a restore
 // gets the header replay.Header, with that time. Parameters: destination, time of the restore, whether
-// to add sourcelink.FiredHeader, keys whose events wait.
+// to add brokerlink.FiredHeader, keys whose events wait.
 const enqueueDueSQL = `with free as (select ctid, not_before, seq, aggregatetype, aggregateid from {scheduled}
 	where current_setting('ackafter.scheduled_locked')::bool and destination = $1::text and not_before <= now()
 		and (convert_to(aggregateid, 'UTF8') in (select unnest($4::bytea[]))) is not true
@@ -87,6 +87,6 @@ insert into {outbox} (` + eventColumns + `, header_keys, header_values)
 select ` + eventColumns + `, header_keys || names, header_values || times
 from due, lateral (select array_agg(name) as names, array_agg(convert_to(to_json(moment) #>> '{}', 'UTF8')) as times
 	from (values ('` + replay.Header + `', not_before, not_before < $2::timestamptz and ('` + replay.Header + `' = any (header_keys)) is not true),
-		('` + sourcelink.FiredHeader + `', now(), $3::bool)) header (name, moment, wanted)
+		('` + brokerlink.FiredHeader + `', now(), $3::bool)) header (name, moment, wanted)
 	where wanted) added
 order by not_before, seq`

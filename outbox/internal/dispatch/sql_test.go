@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/brokers"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 )
 
@@ -64,7 +64,7 @@ func TestLocalBatchOfADeadMachineEndsSoon(t *testing.T) {
 // localPublisher only has the methods of the publisher of App.Local.
 type localPublisher struct {
 	brokers.Publisher
-	sourcelink.Local
+	brokerlink.Local
 }
 
 func genericPlan(t *testing.T, db *pgtest.DB, sql string) string {

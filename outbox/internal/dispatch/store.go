@@ -32,7 +32,7 @@ type store struct {
 	timeout  time.Duration
 	timeline bool
 
-	marksTimers bool // see sourcelink.FiredHeader
+	marksTimers bool // see brokerlink.FiredHeader
 
 	schema, destination, subscriber string
 	owner                           string // identifies the dispatcher's leases

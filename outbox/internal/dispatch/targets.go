@@ -13,7 +13,7 @@ import (
 
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
 
@@ -46,7 +46,7 @@ type targets struct {
 	workers   int
 	batchSize int
 	log       *slog.Logger
-	local     sourcelink.Local // nil unless the publisher is a local consumer
+	local     brokerlink.Local // nil unless the publisher is a local consumer
 
 	suspects suspects     // events that may cause their own uncounted failures
 	topics   topicTargets // which topics have several targets
@@ -83,7 +83,7 @@ type permit struct {
 }
 
 func newTargets(c Config) *targets {
-	local, _ := unwrap.Find[sourcelink.Local](c.Publisher)
+	local, _ := unwrap.Find[brokerlink.Local](c.Publisher)
 	return &targets{workers: c.Workers, batchSize: c.BatchSize, log: c.Logger, local: local, byName: map[string]*targetState{}}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/stubinbox"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 	"github.com/ackafter/ackafter/outbox"
 )
 
@@ -99,7 +99,7 @@ func (n *noOutbox) Session(subscriber string) stubinbox.Session[pgx.Tx] {
 func (n *noOutbox) Process(ctx context.Context, subscriber string, ms []*consumer.Message,
 	apply func(ctx context.Context, tx pgx.Tx, fresh []*consumer.Message) error) ([]consumer.Verdict, error) {
 	s := n.Inbox.Session(subscriber)
-	verdicts, err := s.Process(ctx, ms, apply, nil, recovery.ClaimOptions{})
+	verdicts, err := s.Process(ctx, ms, apply, nil, inboxlink.ClaimOptions{})
 	s.Close(ctx)
 	var events []*consumer.Message
 	for i, v := range verdicts {

@@ -6,14 +6,14 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/slowcall"
-	"github.com/ackafter/ackafter/internal/retry/recovery"
+	"github.com/ackafter/ackafter/internal/retry/inboxlink"
 )
 
 type (
 	// Session is the result of consumer.Inbox.Session.
-	Session[Tx any] = recovery.Session[Tx, *consumer.Message, consumer.Verdict]
+	Session[Tx any] = inboxlink.Session[Tx, *consumer.Message, consumer.Verdict]
 	// Control is the result of consumer.Inbox.Control.
-	Control[Tx any] = recovery.TxControl[Tx, *consumer.Message, consumer.Failure, consumer.Verdict]
+	Control[Tx any] = inboxlink.TxControl[Tx, *consumer.Message, consumer.Failure, consumer.Verdict]
 	// ProcessFunc runs one transaction, like inbox.Inbox.Process.
 	ProcessFunc[Tx any] = func(ctx context.Context, subscriber string, ms []*consumer.Message,
 		apply func(context.Context, Tx, []*consumer.Message) error) ([]consumer.Verdict, error)
@@ -30,7 +30,7 @@ type perCall[Tx any] struct {
 }
 
 func (s perCall[Tx]) Process(ctx context.Context, ms []*consumer.Message, apply func(context.Context, Tx, []*consumer.Message) error,
-	_ func() []*consumer.Message, _ recovery.ClaimOptions) ([]consumer.Verdict, error) {
+	_ func() []*consumer.Message, _ inboxlink.ClaimOptions) ([]consumer.Verdict, error) {
 	return s.process(ctx, s.subscriber, ms, apply)
 }
 
@@ -41,26 +41,26 @@ func (perCall[Tx]) Close(context.Context) {}
 // PlainControl controls a transaction that queues no statements, and sets no message aside within its batch.
 type PlainControl[Tx any] struct{ Tx Tx }
 
-// For implements recovery.TxControl.
+// For implements inboxlink.TxControl.
 func (c PlainControl[Tx]) For(*consumer.Message) Tx { return c.Tx }
 
-// Flush implements recovery.TxControl.
+// Flush implements inboxlink.TxControl.
 func (PlainControl[Tx]) Flush(context.Context, func(error) error) error { return nil }
 
-// SetAside implements recovery.TxControl.
+// SetAside implements inboxlink.TxControl.
 func (PlainControl[Tx]) SetAside(consumer.Failure) bool { return false }
 
-// Conflict implements recovery.TxControl.
+// Conflict implements inboxlink.TxControl.
 func (PlainControl[Tx]) Conflict() error { return nil }
 
-// KeyDraining implements recovery.TxControl.
+// KeyDraining implements inboxlink.TxControl.
 func (PlainControl[Tx]) KeyDraining([]byte) bool { return false }
 
-// KnownDuplicate implements recovery.TxControl.
+// KnownDuplicate implements inboxlink.TxControl.
 func (PlainControl[Tx]) KnownDuplicate(*consumer.Message) bool { return false }
 
-// AllowRelease implements recovery.TxControl.
+// AllowRelease implements inboxlink.TxControl.
 func (PlainControl[Tx]) AllowRelease(context.Context, *slowcall.Permit) {}
 
-// VerdictByPosition implements recovery.TxControl.
+// VerdictByPosition implements inboxlink.TxControl.
 func (PlainControl[Tx]) VerdictByPosition() consumer.Verdict { return 0 }

@@ -1,4 +1,4 @@
-package sourcelink
+package brokerlink
 
 // RequestCounter is a source that receives its messages as HTTP requests.
 type RequestCounter interface {

@@ -1,4 +1,4 @@
-package sourcelink
+package brokerlink
 
 import (
 	"context"

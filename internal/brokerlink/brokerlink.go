@@ -1,7 +1,7 @@
-// Package sourcelink has what a runner and its source tell each other, and a dispatcher and its publisher, apart from
+// Package brokerlink has what a runner and its source tell each other, and a dispatcher and its publisher, apart from
 // the interfaces of packages consumer and brokers.
 // A wrapper hides the optional methods of a source, but it passes on the contexts of Check, Run and serve.
-package sourcelink
+package brokerlink
 
 import "context"
 

@@ -1,4 +1,4 @@
-package sourcelink_test
+package brokerlink_test
 
 import (
 	"testing"
@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/broker/sourcelink"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 )
 
 func TestSilentCallBesideAnother(t *testing.T) {
@@ -28,10 +28,10 @@ func TestSilentCallBesideAnother(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				var broker sourcelink.BrokerProgress
-				var watch sourcelink.ProgressWatch
+				var broker brokerlink.BrokerProgress
+				var watch brokerlink.ProgressWatch
 				require.Zero(t, watch.Waiting())
-				call := broker.Begin(sourcelink.WithProgressWatch(t.Context(), &watch), c.events)
+				call := broker.Begin(brokerlink.WithProgressWatch(t.Context(), &watch), c.events)
 				broker.Begin(t.Context(), 1).Confirmed(time.Now().Add(-c.otherDelay))
 				for elapsed := time.Duration(0); elapsed < 12*time.Second; elapsed += step {
 					require.Equal(t, elapsed < c.awaitsFor, watch.Waiting() == c.events, elapsed)
