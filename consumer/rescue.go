@@ -37,9 +37,9 @@ func (f *fetcher) rescue(s *streamState, t *task) {
 // a key due if it is stored as behind and has no predecessor, so that reason keeps the order without a further check.
 func (c *prechecks[Tx]) rescueOf(m *Message) diversion {
 	if c.order != nil && len(m.Key) > 0 {
-		return diversion{step: setAsideAlone, reason: ReasonBehind, err: errNearLimit}
+		return diversion{kind: setAsideAlone, reason: ReasonBehind, err: errNearLimit}
 	}
-	return diversion{step: setAsideAlone, reason: ReasonWaiting, err: errNearLimit}
+	return diversion{kind: setAsideAlone, reason: ReasonWaiting, err: errNearLimit}
 }
 
 // isNearLimit reports whether m, a message of b, must be rescued.

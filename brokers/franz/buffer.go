@@ -12,19 +12,19 @@ import (
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
-// maxBufferBytes is the size at which a buffer is full, if the budget has that much room. It does not depend on the
+// maxBufferBytes is the size at which a buffer is full, if the memory limit has that much room. It does not depend on the
 // partition's share: one that resumes has to wait for the long poll of the idle ones, and must not run empty meanwhile.
 const maxBufferBytes = 4 << 20
 
-// buffer queues a partition's fetched records. It never blocks, but pauses fetching while it is full or the budget
+// buffer queues a partition's fetched records. It never blocks, but pauses fetching while it is full or the memory limit
 // has no room. It is safe for concurrent use.
 type buffer struct {
-	client     *kgo.Client
-	id         partitionID
-	budget     *readahead.Budget
-	account    *readahead.Account
-	changed    chan<- struct{}
-	rewindSoon func() // asks the session to apply rewindTo; it does not block
+	client      *kgo.Client
+	id          partitionID
+	memoryLimit *readahead.MemoryLimit
+	account     *readahead.Account
+	changed     chan<- struct{}
+	rewindSoon  func() // asks the session to apply rewindTo; it does not block
 
 	mu              sync.Mutex
 	records         []kgo.Record
@@ -36,12 +36,12 @@ type buffer struct {
 }
 
 func newBuffer(s *session, id partitionID, err error, changed chan<- struct{}) *buffer {
-	b := &buffer{client: s.client, id: id, budget: s.budget, changed: changed, rewindSoon: s.rewindSoon, err: err}
-	b.account = s.budget.Open(changed, b.giveBack)
+	b := &buffer{client: s.client, id: id, memoryLimit: s.memoryLimit, changed: changed, rewindSoon: s.rewindSoon, err: err}
+	b.account = s.memoryLimit.Open(changed, b.giveBack)
 	return b
 }
 
-// add appends the records of a response, or drops them if the budget has no room. end is the end of the log.
+// add appends the records of a response, or drops them if the memory limit has no room. end is the end of the log.
 func (b *buffer) add(records []*kgo.Record, end int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -153,7 +153,7 @@ func (b *buffer) take(n int) (taken []kgo.Record, err error) {
 		b.starved = n > 0
 		return nil, b.err
 	}
-	limit := min(maxSubmitBytes, b.budget.Share())
+	limit := min(maxSubmitBytes, b.memoryLimit.Share())
 	size, count := 0, 0
 	for ; count < len(b.records); count++ {
 		r := &b.records[count]
@@ -206,7 +206,7 @@ func (b *buffer) hasRoom() bool {
 	if b.err != nil || b.bytes >= maxBufferBytes {
 		return false
 	}
-	return b.account.Allow(readahead.Demand{Most: responseBytes(b.budget.Share()), Behind: b.behind, Starved: b.starved}) > 0
+	return b.account.Allow(readahead.Demand{Most: responseBytes(b.memoryLimit.Share()), Behind: b.behind, Starved: b.starved}) > 0
 }
 
 func sizeOf(r *kgo.Record) int {

@@ -10,7 +10,7 @@ import (
 )
 
 // demand is how many messages the runner waits for in one partition. A partition submits no more than that, so that
-// its other records stay in the buffer, where the budget counts them.
+// its other records stay in the buffer, where the memory limit counts them.
 type demand struct {
 	messages atomic.Int64
 	changed  chan struct{} // wakes partition.feed

@@ -19,14 +19,14 @@ const (
 	inFlightBytes = 8 << 20
 )
 
-// responseBytes returns the size to which a partition's response should decode, given its share of the budget.
+// responseBytes returns the size to which a partition's response should decode, given its share of the memory limit.
 func responseBytes(share int) int { return min(share/2, maxBufferBytes/2) }
 
-// fetchSize lowers the size of fetch responses to what the budget can hold. Kafka limits the
+// fetchSize lowers the size of fetch responses to what the memory limit can hold. Kafka limits the
 // compressed size, and franz-go decodes a whole response at once, so a fixed size would let
 // memory grow with the compression ratio. It is a kgo.HookFetchBatchRead, and safe for concurrent use.
 type fetchSize struct {
-	budget *readahead.Budget
+	memoryLimit *readahead.MemoryLimit
 
 	mu                  sync.Mutex
 	client              *kgo.Client
@@ -34,9 +34,9 @@ type fetchSize struct {
 	total, perPartition adaptiveSize
 }
 
-func newFetchSize(s *settings, budget *readahead.Budget) *fetchSize {
+func newFetchSize(s *settings, memoryLimit *readahead.MemoryLimit) *fetchSize {
 	return &fetchSize{
-		budget:       budget,
+		memoryLimit:  memoryLimit,
 		brokers:      map[int32]bool{},
 		total:        adaptiveSize{configured: s.fetchBytes},
 		perPartition: adaptiveSize{configured: s.partitionFetchBytes},
@@ -58,7 +58,7 @@ func (f *fetchSize) OnFetchBatchRead(broker kgo.BrokerMetadata, _ string, _ int3
 	encoded := float64(batch.CompressedBytes + batchHeaderBytes)
 	expansion := float64(batch.UncompressedBytes+batchHeaderBytes+batch.NumRecords*recordOverhead) / encoded
 	// A broker exceeds the size for only one partition of a response, so the size should fit a batch.
-	perPartition := max(float64(responseBytes(f.budget.Share()))/expansion, encoded*9/8)
+	perPartition := max(float64(responseBytes(f.memoryLimit.Share()))/expansion, encoded*9/8)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()

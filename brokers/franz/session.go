@@ -23,13 +23,13 @@ import (
 // session is the lifetime of one franz-go client. Its poll loop only distributes records and never
 // blocks, so the partitions that a member keeps continue during a rebalance.
 type session struct {
-	settings  *settings
-	streams   *push.Source
-	demands   *demands
-	budget    *readahead.Budget
-	health    *health
-	starts    *startResolver
-	fetchSize *fetchSize
+	settings    *settings
+	streams     *push.Source
+	demands     *demands
+	memoryLimit *readahead.MemoryLimit
+	health      *health
+	starts      *startResolver
+	fetchSize   *fetchSize
 
 	client     *kgo.Client
 	ready      chan struct{} // closed when client is set
@@ -45,19 +45,19 @@ type session struct {
 }
 
 func newSession(s *settings, streams *push.Source, ds *demands, h *health, starts *startResolver) *session {
-	budget := readahead.New(readahead.Bytes)
+	memoryLimit := readahead.New(readahead.Bytes)
 	return &session{
-		settings:   s,
-		streams:    streams,
-		demands:    ds,
-		budget:     budget,
-		health:     h,
-		starts:     starts,
-		ready:      make(chan struct{}),
-		fetchSize:  newFetchSize(s, budget),
-		commits:    newCommitter(starts.keeper),
-		partitions: map[partitionID]*partition{},
-		finishPoll: func() {},
+		settings:    s,
+		streams:     streams,
+		demands:     ds,
+		memoryLimit: memoryLimit,
+		health:      h,
+		starts:      starts,
+		ready:       make(chan struct{}),
+		fetchSize:   newFetchSize(s, memoryLimit),
+		commits:     newCommitter(starts.keeper),
+		partitions:  map[partitionID]*partition{},
+		finishPoll:  func() {},
 	}
 }
 
@@ -80,7 +80,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	}
 	close(s.ready)
 	var loops sync.WaitGroup
-	loops.Go(func() { s.budget.Run(connected) })
+	loops.Go(func() { s.memoryLimit.Run(connected) })
 	loops.Go(func() { s.lagLoop(connected) })
 	loops.Go(func() { s.topicLoop(connected) })
 	loops.Go(func() { s.transactionLoop(connected) })

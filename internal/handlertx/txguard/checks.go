@@ -137,9 +137,9 @@ func (g *guard) takeChecks(ctx context.Context) (queued []queuedStatement, idle 
 	defer g.mu.Unlock()
 	g.failAfterConflict()
 	switch {
-	case !g.isTurnOf(h):
+	case !g.isTenureOf(h):
 		return nil, nil, nil
-	case g.checks.passed >= g.turn.lastCheck:
+	case g.checks.passed >= g.tenure.lastCheck:
 		return nil, nil, g.stepError()
 	case g.rollbackOnly != nil:
 		return nil, nil, g.rollbackOnly

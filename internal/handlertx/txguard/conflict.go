@@ -18,7 +18,7 @@ func (g *guard) recordConflict(err error) {
 	// err is not wrapped, because a handler may repeat a step for as long as it returns that SQLSTATE.
 	switch {
 	case g.batched:
-		g.conflict = blamed(g.turn.message, fmt.Errorf("%w: in a batch: %s", consumer.ErrContention, err.Error()))
+		g.conflict = blamed(g.tenure.message, fmt.Errorf("%w: in a batch: %s", consumer.ErrContention, err.Error()))
 	case g.inboxTimeout.Load() && pgerr.Is(err, pgerr.LockNotAvailable):
 		g.conflict = fmt.Errorf("%w: the handler has continued after inbox.Config.LockTimeout; "+
 			"if it expects that error, let it run `set local lock_timeout` first: %s", consumer.ErrContention, err.Error())

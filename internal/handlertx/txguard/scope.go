@@ -15,13 +15,13 @@ import (
 
 // scope is one handler's access to a guard. In a batch it expires when the next handler starts.
 type scope struct {
-	guard *guard
-	m     *consumer.Message // the handler's message; nil outside a batch
-	turn  int               // the number of its turn
+	guard  *guard
+	m      *consumer.Message // the handler's message; nil outside a batch
+	tenure int               // the number of its tenure
 }
 
 // expired reports whether the handler of s has returned. The caller holds guard.mu.
-func (s scope) expired() bool { return s.guard.ended || s.guard.turn.number != s.turn }
+func (s scope) expired() bool { return s.guard.ended || s.guard.tenure.number != s.tenure }
 
 // enter must precede each use of the connection. If it returns nil, the caller must call leave.
 func (s scope) enter() error {
@@ -38,7 +38,7 @@ func (s scope) enter() error {
 		return s.guard.rollbackOnly
 	}
 	s.guard.calls.active++
-	s.guard.turn.used = true
+	s.guard.tenure.used = true
 	return nil
 }
 

@@ -55,7 +55,7 @@ func (c *Caller) isRunning() bool {
 	}
 	c.guard.mu.Lock()
 	defer c.guard.mu.Unlock()
-	return c.guard.isTurnOf(c.handler)
+	return c.guard.isTenureOf(c.handler)
 }
 
 // BeginStep returns an error, and prevents the commit, if c is running in a batch of a consumer.Handler. c may be nil.

@@ -11,10 +11,10 @@ import (
 
 // arrivalRows is how many of its newest rows the shards of a queue share. It must cover several bursts,
 // or the pause after the latest one looks like the rate of arrivals. Each row can cost a page, so all queues
-// of a table together read at most arrivalBudget.
+// of a table together read at most totalArrivalRows.
 const (
-	arrivalRows   = 8000
-	arrivalBudget = 2 * arrivalRows
+	arrivalRows      = 8000
+	totalArrivalRows = 2 * arrivalRows
 )
 
 // arrivalsSQL returns the recent arrivals per second of each queue, and the range of its sequence values. It
@@ -67,7 +67,7 @@ func (r *reader) arrivals(ctx context.Context, sql string, shards int, queues ma
 		return
 	}
 	const minRowsPerShard = 10
-	rowsPerShard := min(arrivalRows/shards, share(arrivalBudget, len(names)*shards, minRowsPerShard))
+	rowsPerShard := min(arrivalRows/shards, share(totalArrivalRows, len(names)*shards, minRowsPerShard))
 	var name string
 	var rate float64
 	var span int64

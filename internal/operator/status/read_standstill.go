@@ -7,8 +7,8 @@ import (
 	"github.com/ackafter/ackafter/internal/retry/failedrow"
 )
 
-// standstillBudget is the number of rows that all subscribers and reasons share, for each end of their periods.
-const standstillBudget = 250
+// totalStandstillRows is the number of rows that all subscribers and reasons share, for each end of their periods.
+const totalStandstillRows = 250
 
 // standstillSQL reads the first and the last $5 rows of each subscriber, reason and period. A blocked row
 // counts like the first row of its key, and not at all if that is postponed or about to run. A postponed row
@@ -58,7 +58,7 @@ func (r *reader) standstills(ctx context.Context) {
 	var name, key string
 	var stored time.Time
 	var awaitsDependency, blocked bool
-	args := []any{names, reasons, froms, untils, min(5*minFailures, share(standstillBudget, len(names), minFailures))}
+	args := []any{names, reasons, froms, untils, min(5*minFailures, share(totalStandstillRows, len(names), minFailures))}
 	r.each(ctx, standstillSQL, args, []any{&name, &stored, &key, &awaitsDependency, &blocked}, func() {
 		s := &r.subscriber(name).standstill
 		s.add(stored, key, awaitsDependency)

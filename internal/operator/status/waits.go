@@ -154,7 +154,7 @@ func (r *reader) unfinished(ctx context.Context) {
 	// sql selects since when each row has waited. text is a format for their number and the age of the oldest.
 	count := func(code Code, subject, sql, singular, plural, text, advice string) (q Queue) {
 		sql = `select count(*), min(since), count(*) = $1::int8 from (` + sql + ` limit $1::int8) waiting (since) having count(*) > 0`
-		r.each(ctx, sql, []any{countBudget, maxWait[code].warning}, []any{&q.N, &q.Oldest, &q.AtLeast}, nil)
+		r.each(ctx, sql, []any{totalCountRows, maxWait[code].warning}, []any{&q.N, &q.Oldest, &q.AtLeast}, nil)
 		text = fmt.Sprintf(text, counted(q.Count, singular, plural), s.Age(q.Oldest))
 		s.addWait(q.Oldest, Finding{Code: code, Subject: subject, Text: text, Advice: advice})
 		return q

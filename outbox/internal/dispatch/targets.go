@@ -56,7 +56,7 @@ type targets struct {
 	lastResponse time.Time               // when any target last accepted or rejected an event
 	unshared     int                     // permits that count toward maxCalls
 	detachedLoad load                    // of the calls that have outlived their batch
-	failBudget   failBudget              // limits the events that paused targets move to failed_messages
+	failBucket   failBucket              // limits the events that paused targets move to failed_messages
 }
 
 type targetState struct {
@@ -125,7 +125,7 @@ func (t *targets) acquire(target brokers.Target) (*permit, error) {
 // failWithoutCall returns the error for one event of a target that is down, or nil if too many have
 // failed within the last second. The caller holds t.mu.
 func (t *targets) failWithoutCall(p *pause, now time.Time) error {
-	if !t.failBudget.take(now) {
+	if !t.failBucket.take(now) {
 		return nil
 	}
 	return fmt.Errorf("not sent, because the last probe failed: %w", p.cause)
@@ -140,7 +140,7 @@ func (t *targets) mayMoveToFailed(name string) bool {
 	if s == nil || s.pause == nil {
 		return true
 	}
-	return t.failBudget.take(time.Now())
+	return t.failBucket.take(time.Now())
 }
 
 // freeCalls returns how many more calls the dispatcher may start. The caller holds t.mu.
@@ -312,10 +312,10 @@ func (t *targets) capacity(s *targetState, now time.Time) (lanes, eventsPerLane 
 
 // pausedCapacity is capacity for a paused target: candidates for a probe, or events that fail without a call.
 func (t *targets) pausedCapacity(s *targetState, now time.Time) (lanes, eventsPerLane int) {
-	budget := t.failBudget.available(now)
+	tokens := t.failBucket.available(now)
 	switch {
-	case s.pause.failsFast(now) && budget >= minFailBatch:
-		return budget, callsPerSlot
+	case s.pause.failsFast(now) && tokens >= minFailBatch:
+		return tokens, callsPerSlot
 	case t.freeSlots(s, now) > 0:
 		return probeCandidates, 1
 	}

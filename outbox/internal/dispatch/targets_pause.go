@@ -60,7 +60,7 @@ func (p *pause) extend(cause error, now time.Time) {
 
 // reserve records that the batch of one shard is about to read the target's events, for a probe or to
 // fail them without a call. Other shards would read events in vain, because there is only one probe and
-// one failBudget. The reservation expires, because the batch may make no call that would end it.
+// one failBucket. The reservation expires, because the batch may make no call that would end it.
 func (p *pause) reserve(now time.Time) {
 	if p.failsFast(now) {
 		p.reservedUntil = now.Add(minPause)
@@ -83,15 +83,15 @@ func (p *pause) failsFast(now time.Time) bool {
 	return downForLong && !probeIsDue
 }
 
-// failBudget is a token bucket that enforces failRate for all targets of a dispatcher. It holds the
+// failBucket is a token bucket that enforces failRate for all targets of a dispatcher. It holds the
 // tokens of one second. The zero value is full. targets.mu guards it.
-type failBudget struct {
+type failBucket struct {
 	spent float64   // tokens that were taken and not yet refilled
 	at    time.Time // when spent was last updated
 }
 
 // available refills the bucket, and returns how many events may be written now.
-func (b *failBudget) available(now time.Time) int {
+func (b *failBucket) available(now time.Time) int {
 	refilled := now.Sub(b.at).Seconds() * failRate
 	b.spent = max(b.spent-refilled, 0)
 	b.at = now
@@ -99,7 +99,7 @@ func (b *failBudget) available(now time.Time) int {
 }
 
 // take reports whether one more event may be written.
-func (b *failBudget) take(now time.Time) bool {
+func (b *failBucket) take(now time.Time) bool {
 	if b.available(now) < 1 {
 		return false
 	}

@@ -22,7 +22,7 @@ func (c *Client) ListOffset(ctx context.Context, topic string, partition int, wh
 	own := &offsetQuery{TopicPartition: TopicPartition{topic, partition}, which: which, isolation: isolation}
 	queue.add(own)
 	defer queue.remove(own)
-	err = queue.turns.do(ctx, func() error {
+	err = queue.slots.do(ctx, func() error {
 		if own.answer != nil {
 			return nil
 		}
@@ -74,13 +74,13 @@ type offsetQuery struct {
 	TopicPartition
 	which     int64
 	isolation kafka.IsolationLevel
-	answer    *kmsg.ListOffsetsResponseTopicPartition // only the call that has the turn may set it
+	answer    *kmsg.ListOffsetsResponseTopicPartition // only the call that has the slot may set it
 }
 
-// offsetQueue holds the queries for one broker. The call that has the turn also asks for the others. If its
-// request fails, they remain unanswered and take their own turn. It is safe for concurrent use.
+// offsetQueue holds the queries for one broker. The call that has the slot also asks for the others. If its
+// request fails, they remain unanswered and take their own slot. It is safe for concurrent use.
 type offsetQueue struct {
-	turns turns
+	slots requestSlots
 
 	mu      sync.Mutex
 	queries map[*offsetQuery]bool
@@ -102,7 +102,7 @@ func (o *offsetQueue) remove(q *offsetQuery) {
 }
 
 // sharing returns own and the queries that can share its request, which may name each partition only once. A search
-// by time joins no other request, because the broker may have to read the log for it. The caller has the turn.
+// by time joins no other request, because the broker may have to read the log for it. The caller has the slot.
 func (o *offsetQueue) sharing(own *offsetQuery) map[TopicPartition]*offsetQuery {
 	o.mu.Lock()
 	defer o.mu.Unlock()

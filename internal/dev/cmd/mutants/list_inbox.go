@@ -56,7 +56,7 @@ var inboxMutants = []mutant{
 	{"inbox: missing table counts against the message", "internal/handlertx/txguard/conn_classify.go",
 		", pgerr.IsUndefinedOrDenied(pgErr) && !consumer.IsPermanent(err):", ":", "./test/inbox", "HandlerWaitsForItsTable"},
 	{"inbox: message with writes is set aside in its batch", "internal/handlertx/txguard/guard.go",
-		" && !g.turn.used", "", "./test/inbox", "WithTheBatch"},
+		" && !g.tenure.used", "", "./test/inbox", "WithTheBatch"},
 	{"inbox: new message ignores the lock of its key", "inbox/internal/store/session_keys.go",
 		"s.options.KeepOrder || len(c.keys.unlocked) == 0", "true", "./test/inbox", "RetryNeverOverlaps"},
 	{"inbox: rows of a crashed batch get no lease", "inbox/internal/store/sql_search.go",

@@ -1,9 +1,9 @@
 package main
 
 var kafkaMutants = []mutant{
-	{"partitions read ahead beyond the budget", "brokers/internal/readahead/budget.go",
+	{"partitions read ahead beyond the budget", "brokers/internal/readahead/memory_limit.go",
 		"others+own <= b.poolSize()", "others+own <= 100*b.poolSize()", "./brokers/internal/readahead", "WithinTheBudget"},
-	{"a partition that cannot advance keeps its turn", "brokers/internal/readahead/budget.go",
+	{"a partition that cannot advance keeps its turn", "brokers/internal/readahead/memory_limit.go",
 		"		a.giveBack()\n", "		_ = a\n", "./brokers/internal/readahead", "WithinTheBudget"},
 	{"dropped records are skipped", "brokers/kafka/partition.go",
 		"		offset = at.Offset\n", "", "module test/interop/kafkagroup", "GiveTheirRecordsBack/kafka"},

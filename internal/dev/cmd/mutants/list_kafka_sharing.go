@@ -40,7 +40,7 @@ var kafkaSharingMutants = []mutant{
 		"q.removeOutdated(queue) //", "//", "module test/interop/kfake", "LeavesABrokerThatThrottles"},
 	{"sharing: each throttled response costs a connection", "brokers/kafka/internal/wire/produce.go",
 		"conn.mutedUntil = time.Now().Add(delay)", "conn.mutedUntil = time.Now().Add(time.Hour)", "module test/interop/kfake", "KeepAThrottledConnection"},
-	{"sharing: partitions wait for a silent broker in turn", "brokers/kafka/internal/wire/turns.go",
+	{"sharing: partitions wait for a silent broker in turn", "brokers/kafka/internal/wire/slots.go",
 		"t.timedOut.Store(&now)", "_ = now", "module test/interop/kfake", "SilentBrokerInTurn"},
 	{"sharing: a new group asks for offsets one by one", "brokers/kafka/internal/wire/offsets.go",
 		"q.which < 0", "false", "module test/interop/kfake", "AllOffsetsTogether"},

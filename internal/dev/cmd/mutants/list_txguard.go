@@ -22,7 +22,7 @@ var txguardMutants = []mutant{
 		"if g.rollbackOnly != nil && !errors", "if err != nil && g.rollbackOnly != nil && !errors",
 		"./internal/handlertx/txguard", "WorkAfterFlush"},
 	{"guard: a message that is set aside has used its steps", "internal/handlertx/txguard/guard.go",
-		"g.atCommit.stepUses[:g.turn.earlierUses]", "g.atCommit.stepUses[:]", "./internal/handlertx/txguard", "DropsTheStepUses"},
+		"g.atCommit.stepUses[:g.tenure.earlierUses]", "g.atCommit.stepUses[:]", "./internal/handlertx/txguard", "DropsTheStepUses"},
 	{"guard: a statement that cannot be deferred is lost", "internal/handlertx/txguard/guard_queue.go",
 		"\tif err != nil {\n\t\tg.markRollbackOnly(err)\n\t}\n\tif d == nil", "\tif d == nil",
 		"./internal/handlertx/txguard", "LostWork"},

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// retryBudget spaces the attempts that do not count, because thousands of messages may wait for one
+// retrySpacing spaces the attempts that do not count, because thousands of messages may wait for one
 // dependency. It is a leaky bucket: each failed attempt adds to its level, and time drains it. The level is
 // the least delay before the message's next attempt. It is safe for concurrent use.
-type retryBudget struct {
+type retrySpacing struct {
 	gap   time.Duration // what a failed attempt adds
 	limit time.Duration // the highest level, which bounds the delay of a recovery
 
@@ -16,10 +16,10 @@ type retryBudget struct {
 	emptyAt time.Time
 }
 
-// newRetryBudget allows an attempt a second, and delays none by more than five minutes. A quick probe lowers
+// newRetrySpacing allows an attempt a second, and delays none by more than five minutes. A quick probe lowers
 // both in proportion. A slow one does not raise them, because that would prolong every recovery.
-func newRetryBudget(probe Backoff) retryBudget {
-	return retryBudget{
+func newRetrySpacing(probe Backoff) retrySpacing {
+	return retrySpacing{
 		gap:   min(10*probe.Min, time.Second),
 		limit: min(60*probe.Max, 5*time.Minute),
 	}
@@ -28,7 +28,7 @@ func newRetryBudget(probe Backoff) retryBudget {
 // delay records a failed attempt at a message that has waited for the given time, and returns the delay before
 // the next. That is at least own, minus jitter. A message that has only just begun to wait is still tried
 // soon, because it may not need the same dependency as the others.
-func (b *retryBudget) delay(own, waited time.Duration) time.Duration {
+func (b *retrySpacing) delay(own, waited time.Duration) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	level := min(max(time.Until(b.emptyAt), 0), b.limit)

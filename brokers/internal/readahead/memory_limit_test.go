@@ -30,7 +30,7 @@ type reader struct {
 	dropped   int
 }
 
-func newReader(b *Budget, batch, rate int) *reader {
+func newReader(b *MemoryLimit, batch, rate int) *reader {
 	r := &reader{batch: batch, rate: rate}
 	r.account = b.Open(make(chan struct{}, 1), r.giveBack)
 	return r
@@ -67,7 +67,7 @@ func (r *reader) tick() int {
 }
 
 // simulate returns the most bytes that the readers have held at once.
-func simulate(t *testing.T, b *Budget, readers []*reader, d time.Duration) (peak int) {
+func simulate(t *testing.T, b *MemoryLimit, readers []*reader, d time.Duration) (peak int) {
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { b.Run(ctx) })

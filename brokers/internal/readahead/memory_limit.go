@@ -1,7 +1,7 @@
 // Package readahead limits the records that a Kafka source has fetched and not yet delivered, for all of its
 // partitions together.
 //
-// Half of a [Budget] is reserved for the partitions in equal shares. A partition whose batches fit its share never
+// Half of a [MemoryLimit] is reserved for the partitions in equal shares. A partition whose batches fit its share never
 // waits for another. The other half is a pool:
 //
 //   - Any partition may read further ahead while the pool is less than half full.
@@ -23,7 +23,7 @@ import (
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
-// Bytes is the budget of a source.
+// Bytes is the memory limit of a source.
 const Bytes = 32 << 20
 
 // turn is how long a partition may use the pool while another waits. A shorter turn would repeat more fetches.
@@ -33,8 +33,8 @@ const turn = 2 * time.Second
 // many rounds of all the others.
 const maxCost = 1 << 20
 
-// Budget is the memory of one source. Create it with [New]. It is safe for concurrent use.
-type Budget struct {
+// MemoryLimit shares out the memory of one source. Create it with [New]. It is safe for concurrent use.
+type MemoryLimit struct {
 	bytes     int
 	contended chan struct{} // wakes Run
 
@@ -46,41 +46,41 @@ type Budget struct {
 	served   int64      // the bytes that each waiting partition would have got, had all turns been shared equally
 }
 
-// New returns a budget of the given size.
-func New(bytes int) *Budget {
-	return &Budget{bytes: bytes, contended: make(chan struct{}, 1), accounts: map[*Account]bool{}}
+// New returns a memory limit of the given size.
+func New(bytes int) *MemoryLimit {
+	return &MemoryLimit{bytes: bytes, contended: make(chan struct{}, 1), accounts: map[*Account]bool{}}
 }
 
-// Open adds a partition. The budget signals granted when the partition's turn begins. It calls giveBack, without
+// Open adds a partition. The memory limit signals granted when the partition's turn begins. It calls giveBack, without
 // holding a lock, to make the partition drop and release its records.
-func (b *Budget) Open(granted chan<- struct{}, giveBack func()) *Account {
+func (b *MemoryLimit) Open(granted chan<- struct{}, giveBack func()) *Account {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	a := &Account{budget: b, granted: granted, giveBack: giveBack}
+	a := &Account{memoryLimit: b, granted: granted, giveBack: giveBack}
 	b.accounts[a] = true
 	b.redivide()
 	return a
 }
 
 // Share returns the bytes that are reserved for each partition.
-func (b *Budget) Share() int {
+func (b *MemoryLimit) Share() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.share()
 }
 
-func (b *Budget) share() int { return max(1, b.bytes/2/max(1, len(b.accounts))) }
+func (b *MemoryLimit) share() int { return max(1, b.bytes/2/max(1, len(b.accounts))) }
 
-func (b *Budget) poolSize() int { return b.bytes / 2 }
+func (b *MemoryLimit) poolSize() int { return b.bytes / 2 }
 
 // hasRoom reports whether a partition that holds some bytes may have more, given the others' use of the pool.
-func (b *Budget) hasRoom(others, held, more int) bool {
+func (b *MemoryLimit) hasRoom(others, held, more int) bool {
 	own := max(0, held+more-b.share())
 	return own == 0 || others+own <= b.poolSize() || (others == 0 && held == 0)
 }
 
 // redivide follows a change of the number of partitions.
-func (b *Budget) redivide() {
+func (b *MemoryLimit) redivide() {
 	for a := range b.accounts {
 		a.update()
 	}
@@ -89,14 +89,14 @@ func (b *Budget) redivide() {
 
 // enqueue makes a wait in proportion to the bytes that it wants. Otherwise a partition with small batches would get only
 // one of them per round, and fall behind for as long as the others have a backlog.
-func (b *Budget) enqueue(a *Account) {
+func (b *MemoryLimit) enqueue(a *Account) {
 	a.due = b.served + a.cost()
 	i := sort.Search(len(b.queue), func(i int) bool { return b.queue[i].due > a.due })
 	b.queue = slices.Insert(b.queue, i, a)
 }
 
 // grant begins the turns for which the pool has room.
-func (b *Budget) grant() {
+func (b *MemoryLimit) grant() {
 	for len(b.queue) > 0 && b.queue[0].fits(b.queue[0].wanted) {
 		a := b.queue[0]
 		b.served += a.cost() / int64(len(b.queue))
@@ -107,7 +107,7 @@ func (b *Budget) grant() {
 }
 
 // Run ends overdue turns until ctx is canceled.
-func (b *Budget) Run(ctx context.Context) {
+func (b *MemoryLimit) Run(ctx context.Context) {
 	for {
 		select {
 		case <-b.contended:
@@ -123,7 +123,7 @@ func (b *Budget) Run(ctx context.Context) {
 }
 
 // reclaim ends overdue turns, and reports whether a partition was waiting.
-func (b *Budget) reclaim() bool {
+func (b *MemoryLimit) reclaim() bool {
 	overdue, contended := b.endTurns()
 	for _, a := range overdue {
 		a.giveBack()
@@ -132,7 +132,7 @@ func (b *Budget) reclaim() bool {
 }
 
 // endTurns returns as many of the oldest users of the pool as the queue needs, and reports whether there is a queue.
-func (b *Budget) endTurns() (overdue []*Account, contended bool) {
+func (b *MemoryLimit) endTurns() (overdue []*Account, contended bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.queue) == 0 {

@@ -10,22 +10,22 @@ import (
 	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
 
-// turnWait records when the workers of one stream wait for what all streams share: a txPermit, or a token of
+// sharedWait records when the workers of one stream wait for what all streams share: a txPermit, or a token of
 // Config.RateLimit. It is safe for concurrent use.
-type turnWait struct {
+type sharedWait struct {
 	workers atomic.Int64
 	ended   atomic.Int64 // of the latest wait, in Unix nanoseconds
 }
 
-func (w *turnWait) begin() { w.workers.Add(1) }
+func (w *sharedWait) begin() { w.workers.Add(1) }
 
-func (w *turnWait) end() {
+func (w *sharedWait) end() {
 	w.ended.Store(time.Now().UnixNano())
 	w.workers.Add(-1)
 }
 
 // latest returns the last time at which a worker waited.
-func (w *turnWait) latest() time.Time {
+func (w *sharedWait) latest() time.Time {
 	if w.workers.Load() > 0 {
 		return time.Now()
 	}
@@ -42,7 +42,7 @@ func (m *monitor) excusedUntil(s *streamState) time.Time {
 	if s.failuresInARow() > maxExcusedFailures {
 		return time.Time{}
 	}
-	limits := []time.Time{s.turns.latest(), m.streams.advanced()}
+	limits := []time.Time{s.waits.latest(), m.streams.advanced()}
 	for _, calls := range []*inflight.Set[Message]{m.handlers, m.callbacks} {
 		if oldest, ok := calls.Oldest(); ok {
 			limits = append(limits, oldest.Started)
