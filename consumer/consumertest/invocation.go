@@ -29,12 +29,12 @@ func (inv *invocation) statements() []string { return inv.SQL(isInTx) }
 
 // aborted reports whether the transaction is in the failed state. Call it after the handler has returned.
 func (inv *invocation) aborted() bool {
-	if inv.isReleased() {
+	if inv.isRelinquished() {
 		return false
 	}
 	pg := inv.Conn.PgConn()
 	return !pg.IsClosed() && pg.TxStatus() == 'E'
 }
 
-// isReleased reports whether the transaction has no connection, as after the call of a step with ConcurrentCalls.
-func (inv *invocation) isReleased() bool { return txguard.ConnOf(inv.tx) == nil }
+// isRelinquished reports whether the transaction has no connection, as after the call of a step with ConcurrentCalls.
+func (inv *invocation) isRelinquished() bool { return txguard.ConnOf(inv.tx) == nil }

@@ -46,7 +46,7 @@ func (in *Inbox) Check(ctx context.Context, p consumer.Plan) error {
 	if err := CheckNewSubscriber(ctx, in.pool, in.cfg.Schema, p.Subscriber); err != nil {
 		return in.classifyCheckError(err)
 	}
-	if err := in.checkReleases(ctx, p); err != nil {
+	if err := in.checkConcurrentCalls(ctx, p); err != nil {
 		return in.classifyCheckError(err)
 	}
 	if err := s.validate(in.cfg, p); err != nil {

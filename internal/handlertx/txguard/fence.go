@@ -47,7 +47,7 @@ func (f *fencedTx) LockState(ctx context.Context) fence.State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case g.ended, g.release.released:
+	case g.ended, g.relinquish.active:
 		return fence.Lost
 	case g.calls.active > 0 || g.pg.IsBusy():
 		return fence.ProbablyHeld

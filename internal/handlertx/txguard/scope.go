@@ -88,7 +88,7 @@ var errUnsafeInBatch = errors.New("inbox: SQL with a word that may commit or rol
 // inspectSQL rejects a statement that ends the transaction or whose setting outlives it and, in a batch, one that may
 // commit or undo the work of other messages. A rejection makes the transaction rollback-only.
 func (s scope) inspectSQL(sql string, args []any) error {
-	s.guard.recordForRelease(sql, args)
+	s.guard.recordForRelinquish(sql, args)
 	s.guard.revealScheduled(sql)
 	if statement := sqlscan.SessionChange(sql, args); statement != "" {
 		err := blamed(s.m, fmt.Errorf("inbox: %.200q would stay on the connection, and apply to other messages and queries: "+

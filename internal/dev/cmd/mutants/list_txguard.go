@@ -43,7 +43,7 @@ var txguardMutants = []mutant{
 	{"guard: a check is sent after its transaction has ended", "internal/handlertx/txguard/checks.go",
 		"case stateOf(g.pg) == txNone:", "case false:", "./internal/handlertx/txguard", "HasNotPassed"},
 	{"guard: a claim is held after its handler has returned", "internal/handlertx/txguard/fence.go",
-		"g.release.released:\n\t\treturn fence.Lost", "g.release.released:\n\t\treturn fence.Held", "./internal/handlertx/txguard", "ClaimIsLost"},
+		"g.relinquish.active:\n\t\treturn fence.Lost", "g.relinquish.active:\n\t\treturn fence.Held", "./internal/handlertx/txguard", "ClaimIsLost"},
 	{"guard: a claim is held on a broken connection", "internal/handlertx/txguard/fence.go",
 		"case g.pg.Ping(ctx) != nil:", "case g.pg.Ping(ctx) != nil && false:", "./internal/handlertx/txguard", "ClaimIsLost"},
 	{"guard: a claim is held after a failed statement", "internal/handlertx/txguard/fence.go",

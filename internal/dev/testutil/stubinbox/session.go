@@ -59,8 +59,8 @@ func (PlainControl[Tx]) KeyDraining([]byte) bool { return false }
 // KnownDuplicate implements inboxlink.TxControl.
 func (PlainControl[Tx]) KnownDuplicate(*consumer.Message) bool { return false }
 
-// AllowRelease implements inboxlink.TxControl.
-func (PlainControl[Tx]) AllowRelease(context.Context, *slowcall.Permit) {}
+// AllowRelinquish implements inboxlink.TxControl.
+func (PlainControl[Tx]) AllowRelinquish(context.Context, *slowcall.Permit) {}
 
 // VerdictByPosition implements inboxlink.TxControl.
 func (PlainControl[Tx]) VerdictByPosition() consumer.Verdict { return 0 }
