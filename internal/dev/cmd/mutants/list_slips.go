@@ -1,6 +1,6 @@
 package main
 
-// slipMutants are mistakes of one line that only a fixture with several different messages or steps can show.
+// slipMutants are mistakes of one line that a simple fixture cannot show.
 var slipMutants = []mutant{
 	{"slips: concurrent calls share their options", "command/call.go",
 		"append(slices.Clip(h.Options),", "append(slices.Grow(h.Options, 0),", "./command", "SpareCapacity"},
@@ -14,4 +14,7 @@ var slipMutants = []mutant{
 		"if crashes[i] == 0 {", "if crashes[0] == 0 {", "./test/app", "TestSharedMarkerKeeps"},
 	{"slips: a bulk change takes a message that matches since its selection", "internal/operator/counted.go",
 		"f.LastFailedBefore = now", "_ = now", "./cmd/ackafter", "BeginsToMatch"},
+	{"slips: a stopping source loses what it releases", "brokers/rabbitmq/stream_ack.go",
+		"(s.stopping) {\n\t\treturn errEnded", "(s.stopping) {\n\t\treturn s.settleAll(ctx, ms, false)",
+		"./brokers/rabbitmq", "^TestContract$/classic/cases/what_is_released_after_the_end"},
 }
