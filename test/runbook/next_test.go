@@ -77,12 +77,12 @@ func (r *replicated) workAndLoseIt(server string) {
 	r.startBoth()
 	r.exec(tables)
 	r.produce("place uncertain", "place lost", "place unpaid", "settle uncertain", "defer broken")
-	r.await(2, "ackafter.failed_messages where next_attempt_at is null")
+	r.awaitStopped(2)
 	r.await(1, "ackafter.checkpoints where next_offset = 5")
 	r.run(`pg_dump --format=custom --file=dump --dbname="$DATABASE_URL"`)
 
 	r.produce("settle lost")
-	r.await(3, "ackafter.failed_messages where next_attempt_at is null")
+	r.awaitStopped(3)
 	r.awaitLagOfZero()
 	r.stopBoth()
 
@@ -90,6 +90,18 @@ func (r *replicated) workAndLoseIt(server string) {
 	r.run(`pg_restore --no-owner --dbname="$DATABASE_URL" dump`)
 	r.makeExpiriesDue() // time has passed
 	r.onStoppedDatabase("update ackafter.steps set busy_until = now()")
+}
+
+// awaitStopped waits until n messages require action. If the second replica's rebalance delivers a payment again, that
+// first waits 90 s for its earlier call, so awaitStopped lets that time pass.
+func (r *replicated) awaitStopped(n int) {
+	poll.Equal(r.t, "the messages that require action", n, func() int {
+		r.exec(`with waiting as (
+			update ackafter.failed_messages set next_attempt_at = now() where error like '%may still take effect' and unfinished = 0
+			returning message_id)
+		update ackafter.steps set busy_until = now() where scope_id in (table waiting)`)
+		return len(r.texts("select message_id from ackafter.failed_messages where next_attempt_at is null"))
+	})
 }
 
 var printedCommand = regexp.MustCompile("`(ackafter [^`]+)`")
