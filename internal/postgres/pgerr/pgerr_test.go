@@ -41,6 +41,9 @@ func TestClassification(t *testing.T) {
 		{server("0A000", "RevalidateCachedQuery"), "stale"},
 		{server("08P01", "PortalSetResultFormat"), "stale outage transient"},
 		{server(ForeignKeyViolation, ""), ""},
+		{&pgconn.PgError{Code: "XX000", Routine: "citus", Message: "could not commit transaction for shard 7 on at least one active node"}, "outage transient"},
+		{&pgconn.PgError{Code: "XX000", Routine: "citus", Message: "could not commit transaction on any active node"}, "outage transient"},
+		{&pgconn.PgError{Code: "XX000", Routine: "citus", Message: "could not find the shard"}, ""},
 	} {
 		for name, is := range classes {
 			assert.Equal(t, strings.Contains(c.want, name), is(c.err), "%s: %v", name, c.err)
