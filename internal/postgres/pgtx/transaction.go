@@ -19,6 +19,9 @@ const (
 	BeginWrite = Begin + " read write"
 )
 
+// WaitingMigration begins the application_name of a transaction whose migration waits for a table. The name of the file follows.
+const WaitingMigration = "ackafter migration "
+
 // InTx runs f in a transaction that starts with begin, and commits it if f returns nil. Like [WithConn], it may call f again.
 func InTx(ctx context.Context, pool *pgxpool.Pool, begin string, f func(pgx.Tx) error) error {
 	return WithConn(ctx, pool, func(conn *pgxpool.Conn) error { return inTx(ctx, conn, begin, f) })
@@ -44,6 +47,11 @@ func InConfirmedTx(ctx context.Context, pool *pgxpool.Pool, begin string, f func
 
 func inTx(ctx context.Context, conn *pgxpool.Conn, begin string, f func(pgx.Tx) error) error {
 	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{BeginQuery: begin}, f)
+}
+
+// InSavepoint runs f after a savepoint of tx. If f fails, it undoes the work of f and releases its locks, and tx stays usable.
+func InSavepoint(ctx context.Context, tx pgx.Tx, f func(pgx.Tx) error) error {
+	return pgx.BeginFunc(ctx, tx, f)
 }
 
 // InBatch runs the statements that add queues as one transaction. Unlike [InTx], it takes one round trip, so that a frozen
