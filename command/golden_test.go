@@ -96,7 +96,9 @@ func TestGoldenSteps(t *testing.T) {
 	charge, bill, mail := q.Command("charge", payment.key), q.Command("bill", command.NoKey[invoice]), q.Command("mail", command.NoKey[string])
 	app.Handle(q,
 		charge.Notify(func(context.Context, string, payment) error { return nil }),
-		bill.Call(command.Call[invoice, struct{}]{Step: "old name", Do: func(context.Context, string, invoice) (struct{}, error) { return struct{}{}, nil }}),
+		bill.Call(command.Call[invoice, struct{}]{
+			Step: "old name", Options: withKeys(), Do: func(context.Context, string, invoice) (struct{}, error) { return struct{}{}, nil },
+		}),
 		mail.Notify(func(context.Context, string, string) error { return nil }))
 	inTx(t, app, func(tx pgx.Tx) error {
 		return errors.Join(

@@ -24,6 +24,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 	"github.com/ackafter/ackafter/otel"
+	"github.com/ackafter/ackafter/steps"
 )
 
 // A request sends a charge, whose Book sends a timer.
@@ -45,7 +46,8 @@ func TestCommandsAreLinkedToTheirSendersAndMeasuredByName(t *testing.T) {
 	running := make(chan trace.SpanContext, 3) // the span of the request, and of each command
 	app.Handle(orders,
 		charge.Call(command.Call[string, string]{
-			Do: func(context.Context, string, string) (string, error) { return "ch-1", nil },
+			Options: []steps.Option{steps.KeyLifetime(24 * time.Hour)},
+			Do:      func(context.Context, string, string) (string, error) { return "ch-1", nil },
 			Book: func(ctx context.Context, tx pgx.Tx, order, _ string) error {
 				running <- trace.SpanContextFromContext(ctx)
 				return ship.At(time.Now()).Send(ctx, tx, order)

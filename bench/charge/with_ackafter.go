@@ -3,6 +3,7 @@ package charge
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -23,6 +24,7 @@ func SendCommand(ctx context.Context, tx pgx.Tx, p Payment) error {
 // HandleCommand registers the handler of SendCommand.
 func HandleCommand(app *ackafter.App, provider Provider) {
 	app.Handle(orders, charge.Call(command.Call[Payment, string]{
+		Options: []steps.Option{steps.KeyLifetime(24 * time.Hour)},
 		Do: func(ctx context.Context, key string, p Payment) (string, error) {
 			chargeID, err := provider(ctx, key, p)
 			if errors.Is(err, ErrDeclined) {

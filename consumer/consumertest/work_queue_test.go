@@ -31,8 +31,9 @@ func TestWorkQueueRunsWhatAConsumerWould(t *testing.T) {
 	errBug := errors.New("a bug")
 	handler := orders.Handler(store,
 		charge.Call(command.Call[string, string]{
-			Do:   func(_ context.Context, _, order string) (string, error) { return "paid " + order, nil },
-			Book: func(ctx context.Context, tx pgx.Tx, _, receipt string) error { return note.Send(ctx, tx, receipt) },
+			Options: []steps.Option{steps.KeyLifetime(24 * time.Hour)},
+			Do:      func(_ context.Context, _, order string) (string, error) { return "paid " + order, nil },
+			Book:    func(ctx context.Context, tx pgx.Tx, _, receipt string) error { return note.Send(ctx, tx, receipt) },
 		}),
 		note.Handle(func(_ context.Context, _ pgx.Tx, text string) error {
 			if text == "bug" {

@@ -177,7 +177,7 @@ func TestRenamedCallStopsBeforeItsSecondCharge(t *testing.T) {
 		return struct{}{}, errTimeout
 	}
 	r.start(func(ctx context.Context, tx pgx.Tx, m *consumer.Message) error {
-		call := command.Call[int, struct{}]{Step: fmt.Sprint("charge-v", m.Attempt), Do: charge}
+		call := command.Call[int, struct{}]{Step: fmt.Sprint("charge-v", m.Attempt), Do: charge, Options: []steps.Option{steps.KeyLifetime(time.Hour)}}
 		return call.Handler(r.steps).Handle(ctx, tx, m)
 	}, func(c *config) { c.RetryLater = []time.Duration{} })
 	r.source.Publish(&consumer.Message{ID: "a", Body: []byte("250")})

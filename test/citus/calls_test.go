@@ -21,6 +21,7 @@ import (
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
+	"github.com/ackafter/ackafter/steps"
 )
 
 // heldProvider charges once for each key, and withholds its responses while held is locked.
@@ -86,7 +87,7 @@ where shardid = get_shard_id_for_distribution_column('%s.orders', '0') limit 1`)
 		for range 2 {
 			app, err := ackafter.Open(ctx, ackafter.Config{DatabaseURL: os.Getenv("CITUS_URL"), Schema: f.Schema, Keep: time.Hour, Logger: quiet})
 			require.NoError(t, err)
-			app.Handle(queue, charge.Call(command.Call[string, string]{Do: provider.charge, Book: book}))
+			app.Handle(queue, charge.Call(command.Call[string, string]{Do: provider.charge, Book: book, Options: []steps.Option{steps.KeyLifetime(time.Hour)}}))
 			running.Go(func() { assert.NoError(t, app.Run(ctx)) })
 		}
 		click := func(order string) error {

@@ -62,10 +62,10 @@ func TestPaymentProgramChargesOnceAfterADeclineAndADoubleClick(t *testing.T) {
 	}
 
 	require.Equal(t, http.StatusOK, pay("1", "declined"))
-	poll.Until(t, "the order is open again", is("open"))
 	require.Equal(t, http.StatusOK, pay("2", "succeeded"))
 	require.Equal(t, http.StatusOK, pay("2", "succeeded"), "a retry")
-	require.Equal(t, http.StatusNotFound, pay("3", "succeeded"), "a second click")
+	require.Equal(t, http.StatusOK, pay("3", "succeeded"), "a second click")
+	poll.Equal(t, "the handled commands", 3, func() int { return db.Int(t, "select count(*) from ackafter.processed_messages") })
 	shop.interruptOnce(is("paid"))
 	shop.wait()
 	require.EqualValues(t, 2, calls.Load())

@@ -58,8 +58,13 @@ func (c *Caller) isRunning() bool {
 	return c.guard.isTenureOf(c.handler)
 }
 
-// BeginStep returns an error, and prevents the commit, if c is running in a batch of a consumer.Handler. c may be nil.
+// BeginStep returns an error, and prevents the commit, if c is running in a batch of a consumer.Handler, or within
+// CommitAhead. c may be nil.
 func (c *Caller) BeginStep() error {
+	if c.SenderSuffix() == aheadSuffix {
+		c.guard.markRollbackOnly(errStepAhead)
+		return errStepAhead
+	}
 	if !c.isRunning() || c.handler == nil {
 		return nil
 	}

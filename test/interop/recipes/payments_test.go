@@ -8,9 +8,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
@@ -31,103 +31,106 @@ import (
 
 // This file has the variations of docs/payments.md, and the part of its first program that they need.
 
-const ordersTable = `create table orders (id text primary key, customer text, cents bigint, status text, charge_id text);
-	create table declines (order_id text, reason text);`
+const ordersTable = `create table orders (id text primary key, customer text, cents bigint, status text, charge_id text);`
 
 var (
 	orders = &command.Queue{Name: "orders"}
 	charge = orders.Command("charge", func(p payment) string { return p.Order })
 )
 
-func reserve(ctx context.Context, tx pgx.Tx, customer, order, card string) error {
-	p := payment{Order: order, Card: card}
-	const update = `update orders set status = 'charging' where id = $1 and customer = $2 and status = 'open' returning cents`
-	if err := tx.QueryRow(ctx, update, order, customer).Scan(&p.Cents); err != nil {
-		return err
+// reserve is that of the page's program, whose payment also has a customer.
+func reserve(ctx context.Context, tx pgx.Tx, p *payment) (call bool, err error) {
+	err = tx.QueryRow(ctx, `update orders set status = 'charging' where id = $1 and status = 'open' returning cents`, p.Order).Scan(&p.Cents)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return false, nil
 	}
-	return charge.Send(ctx, tx, p)
+	return true, err
 }
 
-type checkout struct{ Customer, Order, Card string }
-
-func onCheckout(ctx context.Context, tx pgx.Tx, c checkout) error {
-	err := reserve(ctx, tx, c.Customer, c.Order, c.Card)
-	if errors.Is(err, pgx.ErrNoRows) { // as after a double click
-		return inbox.ExecOne(ctx, tx, `insert into declines values ($1, 'the order is not open')`, c.Order)
+// setStatus returns a Book or a Refused.
+func setStatus[In, Out any](status string) func(context.Context, pgx.Tx, In, Out) error {
+	return func(ctx context.Context, tx pgx.Tx, _ In, _ Out) error {
+		return inbox.ExecOne(ctx, tx, `update orders set status = $1, charge_id = 'ch-1'`, status)
 	}
-	return err
+}
+
+func chargeCall(provider *callLog) command.Call[payment, string] {
+	return command.Call[payment, string]{
+		Step:    "charge",
+		Prepare: reserve,
+		Options: []steps.Option{steps.KeyLifetime(24 * time.Hour)},
+		Do: func(_ context.Context, _ string, p payment) (string, error) {
+			provider.add("charge ", p.Card, " ", p.Cents)
+			if p.Card == "expired" {
+				return "", steps.Refuse(errors.New("declined"))
+			}
+			return "ch-1", nil
+		},
+		Book:    setStatus[payment, string]("paid"),
+		Refused: setStatus[payment, error]("open"),
+	}
+}
+
+func TestMessagesOfAnotherServiceChargeOnce(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.exec(ordersTable + `insert into orders values ('o-1', 'ann', 250, 'open')`)
+	provider := new(callLog)
+	source := memory.New()
+	for i, card := range []string{"expired", "valid", "valid"} {
+		source.Publish(&consumer.Message{ID: fmt.Sprint(i), Key: []byte("o-1"), Body: fmt.Appendf(nil, `{"order": "o-1", "card": %q}`, card)})
+	}
+	f.start(1, func(app *ackafter.App) {
+		app.Consume(ackafter.Consumer{Name: "checkouts", Source: source, Handler: chargeCall(provider).Handler(app.Steps()), Workers: 4})
+	})
+	require.NoError(t, source.Drained(t.Context()))
+	require.Equal(t, []string{"charge expired 250", "charge valid 250"}, provider.all())
+	require.Equal(t, []string{"paid"}, f.strings(`select status from orders`))
 }
 
 type repayment struct{ Order, Charge string }
 
-var refund = orders.Command("refund", func(r repayment) string { return r.Order })
+var refund = orders.Command("repay", func(r repayment) string { return r.Order })
 
-func requestRefund(ctx context.Context, tx pgx.Tx, order string) error {
-	r := repayment{Order: order}
+func reserveRefund(ctx context.Context, tx pgx.Tx, r *repayment) (call bool, err error) {
 	const update = `update orders set status = 'refunding' where id = $1 and status = 'paid' returning charge_id`
-	if err := tx.QueryRow(ctx, update, order).Scan(&r.Charge); err != nil {
-		return err
+	err = tx.QueryRow(ctx, update, r.Order).Scan(&r.Charge)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return false, nil
 	}
-	return refund.Send(ctx, tx, r)
+	return true, err
 }
 
-func TestTwoMessagesChargeOnceAndARejectedRefundCanBeRepeated(t *testing.T) {
+func TestRefundWaitsForItsChargeAndCanFollowARejection(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.exec(ordersTable + `insert into orders values ('o-1', 'ann', 250, 'open')`)
-	var mu sync.Mutex
-	var calls []string
-	call := func(what string) int {
-		mu.Lock()
-		defer mu.Unlock()
-		calls = append(calls, what)
-		return len(calls)
-	}
-	source := memory.New()
-	for _, id := range []string{"click-1", "click-2"} {
-		source.Publish(&consumer.Message{ID: id, Body: []byte(`{"customer": "ann", "order": "o-1", "card": "valid"}`)})
-	}
-	f.start(1, func(app *ackafter.App) {
-		app.Consume(ackafter.Consumer{Name: "checkouts", Source: source, Handler: consumer.JSON(onCheckout), Workers: 4, Unordered: true})
-		app.Handle(orders,
-			charge.Call(command.Call[payment, int]{
-				Do: func(_ context.Context, _ string, p payment) (int, error) {
-					return call(fmt.Sprint("charge ", p.Cents)), nil
-				},
-				Book: func(ctx context.Context, tx pgx.Tx, _ payment, _ int) error {
-					return inbox.ExecOne(ctx, tx, `update orders set status = 'paid', charge_id = 'ch-1'`)
-				},
-			}),
-			refund.Call(command.Call[repayment, string]{
-				Do: func(_ context.Context, _ string, r repayment) (string, error) {
-					if call("refund "+r.Charge) == 2 {
-						return "", steps.Refuse(errors.New("the balance is too low"))
-					}
-					return "re-1", nil
-				},
-				Book: func(ctx context.Context, tx pgx.Tx, _ repayment, _ string) error {
-					return inbox.ExecOne(ctx, tx, `update orders set status = 'refunded'`)
-				},
-				Refused: func(ctx context.Context, tx pgx.Tx, _ repayment, _ error) error {
-					return inbox.ExecOne(ctx, tx, `update orders set status = 'paid'`)
-				},
-			}))
+	f.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		err := charge.Send(ctx, tx, payment{Order: "o-1", Card: "valid"})
+		for range 3 {
+			err = errors.Join(err, refund.Send(ctx, tx, repayment{Order: "o-1"}))
+		}
+		return err
 	})
-	require.NoError(t, source.Drained(t.Context()))
-	status := func() []string { return f.strings(`select status from orders`) }
-	for range 2 {
-		poll.Equal(t, "the order", []string{"paid"}, status)
-		f.inTx(func(ctx context.Context, tx pgx.Tx) error {
-			require.NoError(t, requestRefund(ctx, tx, "o-1"))
-			require.ErrorIs(t, requestRefund(ctx, tx, "o-1"), pgx.ErrNoRows)
-			return nil
-		})
-	}
-	poll.Equal(t, "the order", []string{"refunded"}, status)
-	require.Equal(t, []string{"o-1"}, f.strings(`select order_id from declines`))
-	mu.Lock()
-	defer mu.Unlock()
-	require.Equal(t, []string{"charge 250", "refund ch-1", "refund ch-1"}, calls)
+	provider := new(callLog)
+	f.start(1, func(app *ackafter.App) {
+		app.Handle(orders, charge.Call(chargeCall(provider)), refund.Call(command.Call[repayment, string]{
+			Prepare: reserveRefund,
+			Options: []steps.Option{steps.KeyLifetime(24 * time.Hour)},
+			Do: func(_ context.Context, _ string, r repayment) (string, error) {
+				provider.add("refund ", r.Charge)
+				if len(provider.all()) == 2 {
+					return "", steps.Refuse(errors.New("the balance is too low"))
+				}
+				return "re-1", nil
+			},
+			Book:    setStatus[repayment, string]("refunded"),
+			Refused: setStatus[repayment, error]("paid"),
+		}))
+	})
+	f.drain()
+	require.Equal(t, []string{"charge valid 250", "refund ch-1", "refund ch-1"}, provider.all())
+	require.Equal(t, []string{"refunded"}, f.strings(`select status from orders`))
 }
 
 // echoProvider takes the response of a mock, which repeats the request, as the ID of the charge.
@@ -196,9 +199,9 @@ func TestFailedCallOfABatchRepeatsNoOther(t *testing.T) {
 	f := newFixture(t)
 	f.exec(ordersTable + fmt.Sprintf(`insert into orders select generate_series(1, %d), 'ann', 250, 'open'`, n))
 	f.inTx(func(ctx context.Context, tx pgx.Tx) error {
-		err := reserve(ctx, tx, "ann", "1", "expired")
+		err := charge.Send(ctx, tx, payment{"1", "expired", 250})
 		for order := 2; order <= n; order++ {
-			err = errors.Join(err, reserve(ctx, tx, "ann", fmt.Sprint(order), "valid"))
+			err = errors.Join(err, charge.Send(ctx, tx, payment{fmt.Sprint(order), "valid", 250}))
 		}
 		return err
 	})

@@ -3,7 +3,7 @@ package main
 // slipMutants are mistakes of one line that a simple fixture cannot show.
 var slipMutants = []mutant{
 	{"slips: concurrent calls share their options", "command/call.go",
-		"append(slices.Clip(h.Options),", "append(slices.Grow(h.Options, 0),", "./command", "SpareCapacity"},
+		"slices.Concat(h.Options, own)", "append(slices.Grow(h.Options, 0), own...)", "./command", "SpareCapacity"},
 	{"slips: a shared start ignores the standby's warning", "steps/table_group.go",
 		"confirmed(conn, conn.SendBatch(ctx, &b).Close())", "conn.SendBatch(ctx, &b).Close()", "./steps", "UnconfirmedSharedStart"},
 	{"slips: a claim sees only the mark of its last step", "inbox/internal/store/session_steps.go",
