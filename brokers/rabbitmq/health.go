@@ -106,6 +106,21 @@ func (s *healthTracker) recordStandby() {
 	s.log.Info("standing by while another worker may have the queue, to keep the order of its keys; if order does not matter, set Unordered")
 }
 
+// recordBlocked records whether a standby waits for a consumer that no worker reports, and logs each change.
+func (s *healthTracker) recordBlocked(blocked bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch wasBlocked := errors.Is(s.cause, errBlocked); {
+	case blocked && !wasBlocked:
+		s.cause = outage(errBlocked, "%v", errBlocked)
+		s.since = time.Now()
+		s.log.Error("not consuming the queue until its other consumer is gone", "error", s.cause)
+	case wasBlocked && !blocked:
+		s.cause = nil
+		s.log.Info("the queue's other consumer is gone, or a worker reports it")
+	}
+}
+
 // recordWait records and logs that the source has decided not to subscribe for now.
 func (s *healthTracker) recordWait(cause error) {
 	s.mu.Lock()

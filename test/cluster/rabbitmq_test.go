@@ -67,7 +67,7 @@ func rabbitMQClients(t *testing.T, c *servers.RabbitMQCluster, changes ...func(*
 // The limit for progress includes the election of a leader, which AMQP does not expose.
 func testRabbitMQFailover(t *testing.T, c *servers.RabbitMQCluster) {
 	ctx := t.Context()
-	declared := func(r *rabbitmq.Config) { // otherwise the replicas take turns, and pause after a node has died
+	declared := func(r *rabbitmq.Config) { // otherwise the replicas take turns, and wait for a dead node
 		r.Declare = &rabbitmq.Topology{Type: amqp.QueueTypeQuorum, Arguments: amqp.Table{amqp.SingleActiveConsumerArg: true}}
 	}
 	first, publisher := rabbitMQClients(t, c, declared)
