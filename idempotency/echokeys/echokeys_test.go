@@ -77,6 +77,9 @@ func TestMiddleware(t *testing.T) {
 		"panic":        {func(c echo.Context) error { _ = c.String(200, "paid"); panic("boom") }, `^502.* recovered$`, 0},
 		"rollback":     {func(c echo.Context) error { _ = exec(c.Request(), "select 1/0"); return c.String(200, "paid") }, `^500 application/problem`, 0},
 		"deadlock":     {func(c echo.Context) error { return exec(c.Request(), deadlock) }, `^503`, 0},
+		"disconnected": {func(c echo.Context) error {
+			return exec(c.Request(), "select pg_terminate_backend(pg_backend_pid())")
+		}, `^503 application/problem\+json \{[^{]*\}\s*$`, 0},
 	} {
 		afterCommit := 0
 		var captured context.Context
