@@ -54,7 +54,7 @@ func mentionsMember(body []byte, name string) bool {
 	}
 }
 
-// isFlat reports whether body is an object without a member that checkPartial or checkStripeEvent would examine.
+// isFlat reports whether body is an object without a member that checkPartial, checkStripeEvent or checkResource would examine.
 func isFlat(body []byte) bool {
 	for members := newScanner(body); ; {
 		name, _, ok := members.next()
@@ -64,7 +64,7 @@ func isFlat(body []byte) bool {
 		var buffer [64]byte
 		key := spellingKey(buffer[:0], bytes.TrimLeft(name, "_-"))
 		hasEscape := bytes.IndexByte(name, '\\') >= 0
-		if hasEscape || string(name) == "object" || payloadMembers.hasASCII(key) {
+		if hasEscape || string(name) == "object" || string(name) == resourceContent || payloadMembers.hasASCII(key) {
 			return false
 		}
 	}

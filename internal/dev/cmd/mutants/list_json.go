@@ -13,4 +13,6 @@ var jsonMutants = []mutant{
 		"if len(missing) == 0 {", "if len(missing) >= 0 {", "./consumer/internal/jsonbody", "SharesFields"},
 	{"an optional extension changes a CloudEvent's ID", "consumer/internal/jsonbody/evidence.go",
 		"return evidenceOf(t) == hasPayloadField", `return within.has("id")`, "./consumer/internal/jsonbody", "Corpus"},
+	{"the attributes of a JSON:API resource decode as zero", "consumer/internal/jsonbody/wrapped.go",
+		"case isResource(outer):", "case false:", "./consumer/internal/jsonbody", "AttributesOfAResource"},
 }
