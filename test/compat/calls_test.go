@@ -29,8 +29,7 @@ func TestRollWithCallsInFlightAndAnOpenRecovery(t *testing.T) {
 	t.Parallel()
 	db := pgtest.WithoutFeatures(t)
 	db.MustExec(t, "create table %s.payments (order_id text, receipt text)")
-	released := unpack(t, previous)
-	old, oldCLI := subprocess.Build(t, released, "./testdata/calls"), subprocess.Build(t, released, "./cmd/ackafter")
+	old, oldCLI := buildPrevious(t, "./testdata/calls"), buildPrevious(t, "./cmd/ackafter")
 	current, currentCLI := subprocess.Build(t, ".", "./testdata/calls"), subprocess.Build(t, root, "./cmd/ackafter")
 
 	var responses sync.RWMutex // locked while the provider withholds them

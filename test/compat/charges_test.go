@@ -53,7 +53,7 @@ func TestChargesSurviveAnUpgradeAndARollback(t *testing.T) {
 	t.Parallel()
 	db := pgtest.WithoutFeatures(t)
 	db.MustExec(t, "create table %s.payments (order_id text, charge_id text, cents int)")
-	old, current := subprocess.Build(t, unpack(t, previous), "./testdata/charges"), subprocess.Build(t, ".", "./testdata/charges")
+	old, current := buildPrevious(t, "./testdata/charges"), subprocess.Build(t, ".", "./testdata/charges")
 	b := &bank{keys: map[string][]string{}}
 	provider := httptest.NewServer(b)
 	t.Cleanup(provider.Close)

@@ -74,7 +74,7 @@ func (u uiReplica) form(address string) (action string, fields url.Values) {
 // During a deployment, a form can be submitted to a replica of the other release.
 func TestFormOfTheOtherReleaseChangesNothingElse(t *testing.T) {
 	t.Parallel()
-	old := subprocess.Build(t, unpack(t, previous), "./cmd/ackafter")
+	old := buildPrevious(t, "./cmd/ackafter")
 	current := subprocess.Build(t, root, "./cmd/ackafter")
 	for name, clis := range map[string][2]string{"forward": {old, current}, "back": {current, old}} {
 		t.Run(name, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"os"
 	"testing"
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
@@ -9,4 +10,5 @@ import (
 func TestMain(m *testing.M) {
 	testmain.LeaveToMake()
 	m.Run()
+	_ = os.RemoveAll(released.dir) // does nothing if no test has needed it
 }

@@ -26,7 +26,7 @@ func TestKeysAndFailedStepsSurviveARollOnRabbitMQ(t *testing.T) {
 	db.MustExec(t, `create table %s.plans (id text, plan text); create table %s.calls (id text, key text);
 		create table %s.bookings (position serial, id text, key text, n int, worker text);
 		insert into %s.plans values ('of old', 'fails'), ('abandoned', 'fails'), ('of current', 'fails')`)
-	old, current := subprocess.Build(t, unpack(t, previous), "./testdata/payouts"), subprocess.Build(t, ".", "./testdata/payouts")
+	old, current := buildPrevious(t, "./testdata/payouts"), subprocess.Build(t, ".", "./testdata/payouts")
 	publish := newQueue(t, amqpURL, db.Schema)
 
 	sent := 0

@@ -62,15 +62,25 @@ func TestDocumentedProgramsOfThePreviousReleasePass(t *testing.T) {
 	if !testmain.Full() {
 		skipped = slices.Concat(skipped, slowTests)
 	}
-	args := []string{"test", "-C", dir, "-vet=off", "-ldflags=-s", "-count=1", "-parallel=8", "-timeout=9m", "-skip=^(" + strings.Join(skipped, "|") + ")$"}
+	today := readTree(t, os.DirFS(root), func(name string) bool { return !isLibrary(name) })
+	var packages, tests []string
 	for _, name := range testedPackages() {
-		args = append(args, "./"+name)
+		changed := slices.DeleteFunc(files.changedTests(t, today, name), func(test string) bool { return slices.Contains(skipped, test) })
+		t.Logf("%s: the tests that differ from today's are %v", name, changed)
+		if len(changed) > 0 {
+			packages = append(packages, "./"+name)
+			tests = append(tests, changed...)
+		}
 	}
+	if len(tests) == 0 {
+		return
+	}
+	args := []string{"test", "-C", dir, "-trimpath", "-vet=off", "-ldflags=-s", "-count=1", "-parallel=8", "-timeout=9m", "-run=^(" + strings.Join(tests, "|") + ")$"}
 	for name, f := range files {
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, path.Dir(name)), 0o700))
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(f.text), 0o600))
 	}
-	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd := exec.CommandContext(t.Context(), "go", append(args, packages...)...)
 	cmd.Env = environment
 	output, err := cmd.CombinedOutput()
 	t.Logf("%s", output)

@@ -1,5 +1,5 @@
 // Service runs a job in the schema in its argument. Each tick inserts itself into the table ticks, and writes an event,
-// which the publisher inserts into the table sent. It must compile with the previous release.
+// which the publisher inserts into the table sent.
 package main
 
 import (
