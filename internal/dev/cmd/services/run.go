@@ -9,10 +9,12 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/ackafter/ackafter/internal/dev/testutil/checkout"
 	"github.com/ackafter/ackafter/internal/dev/testutil/servers"
 )
 
@@ -39,7 +41,7 @@ func run(p *provider, args []string) (int, error) {
 	code := 1
 	if err == nil {
 		p.announce(found)
-		code, err = execute(signals, args, p.environment(found))
+		code, err = execute(signals, args, append(p.environment(found), temporary(found)))
 		p.warnAbsent() // repeat the warning at the end of the output
 	} else if ctx.Err() != nil {
 		code = interrupted
@@ -52,6 +54,18 @@ func run(p *provider, args []string) (int, error) {
 		err = errors.Join(err, lock.Unlock())
 	}
 	return code, err
+}
+
+// temporary returns the variable that names this checkout's own servers.
+func temporary(found []provided) string {
+	var variables []string
+	for _, server := range found {
+		if server.source != fromEnvironment {
+			variables = append(variables, server.service.variable())
+		}
+	}
+	slices.Sort(variables)
+	return checkout.TemporaryVariable + "=" + strings.Join(variables, " ")
 }
 
 // announce says whose servers a command is about to use.

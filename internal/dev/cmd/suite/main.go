@@ -3,11 +3,12 @@
 // Suite runs the tests of the promises. With -packages it runs packages of the library
 // instead, and with -all those of every module; only a full run includes bench. The flags after -- go to go test:
 //
-//	go run ./internal/dev/cmd/suite -all -packages '^brokers/' -- -race -count=1
+//	go run ./internal/dev/cmd/suite -all -packages '^brokers/' -- -race
 //
 // It compiles everything before the first test starts, and never runs two heavy packages at once.
 // It ends with the skipped tests by reason, what is left to a longer command, the result of each promise,
-// and the totals. With CI=true and without -short, any other skipped test is a failure.
+// and the totals. With CI=true and without -short, any other skipped test is a failure. With -all and without CI=true, it
+// reuses the passed results that reuse.go allows.
 package main
 
 import (
@@ -30,6 +31,7 @@ import (
 type options struct {
 	all       bool
 	packages  string // see directoryPattern
+	except    string // a directory
 	testFlags []string
 }
 
@@ -37,6 +39,7 @@ func main() {
 	var o options
 	flag.BoolVar(&o.all, "all", false, "test every package of every module")
 	flag.StringVar(&o.packages, "packages", "", "test only these `directories`: a regular expression, or paths such as ./inbox")
+	flag.StringVar(&o.except, "except", "", "do not test this `directory`")
 	flag.Parse()
 	o.testFlags = flag.Args()
 
@@ -64,6 +67,12 @@ func run(ctx context.Context, o options) (passed bool, err error) {
 	}
 
 	r := &runner{testFlags: o.testFlags, quick: !o.all, summary: sum}
+	if o.mayReuse() {
+		r.fingerprint, err = fingerprint(ctx)
+		if err != nil {
+			return false, err
+		}
+	}
 	r.run(ctx, jobs)
 	if !short {
 		dropSpareSchemas()
@@ -114,7 +123,7 @@ func (o options) selectPackages(ctx context.Context) ([]job, error) {
 	if err != nil {
 		return nil, err
 	}
-	jobs = slices.DeleteFunc(jobs, func(j job) bool { return !pattern.MatchString(j.dir) })
+	jobs = slices.DeleteFunc(jobs, func(j job) bool { return !pattern.MatchString(j.dir) || j.dir == o.except })
 	if !o.all {
 		jobs = quickJobs(jobs)
 	}

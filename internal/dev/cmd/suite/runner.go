@@ -3,8 +3,8 @@
 package main
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -32,9 +32,10 @@ const progressInterval = 30 * time.Second
 
 // runner compiles and runs jobs.
 type runner struct {
-	testFlags []string
-	quick     bool
-	summary   *summary
+	testFlags   []string
+	quick       bool
+	fingerprint string // empty unless results may be reused
+	summary     *summary
 
 	mu     sync.Mutex
 	active map[string]time.Time // when each current activity began
@@ -125,7 +126,23 @@ type result struct {
 }
 
 func (r *runner) test(ctx context.Context, j job) result {
-	cmd := exec.CommandContext(ctx, "go", slices.Concat(j.arguments(), r.testFlags, []string{"."})...)
+	outcome := result{dir: j.dir}
+	began := time.Now()
+	for _, selection := range selections(j.dir, r.fingerprint) {
+		cmd := r.command(ctx, j, selection)
+		events, err := cmd.CombinedOutput()
+		outcome.events = append(outcome.events, events...)
+		outcome.err = errors.Join(outcome.err, err)
+		if state := cmd.ProcessState; state != nil {
+			outcome.cpu += state.UserTime() + state.SystemTime()
+		}
+	}
+	outcome.wall = time.Since(began)
+	return outcome
+}
+
+func (r *runner) command(ctx context.Context, j job, selection []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "go", slices.Concat(j.arguments(), selection, r.testFlags, []string{"."})...)
 	cmd.Dir = j.dir
 	// Linux shares the processors among sessions, and each connection to PostgreSQL is one. In a
 	// single session all tests together would get as much as one connection, and stall for seconds.
@@ -138,16 +155,7 @@ func (r *runner) test(ctx context.Context, j job) result {
 	} else {
 		cmd.Env = append(cmd.Env, testmain.AllVariable+"=1")
 	}
-	var events bytes.Buffer
-	cmd.Stdout = &events
-	cmd.Stderr = &events
-	began := time.Now()
-	err := cmd.Run()
-	outcome := result{dir: j.dir, events: events.Bytes(), err: err, wall: time.Since(began)}
-	if state := cmd.ProcessState; state != nil {
-		outcome.cpu = state.UserTime() + state.SystemTime()
-	}
-	return outcome
+	return cmd
 }
 
 func (j job) arguments() []string {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"io"
 	"os"
 	"regexp"
 	"slices"
@@ -57,6 +58,18 @@ func TestSummaryNamesTheFailedTests(t *testing.T) {
 	sum.add(result{dir: "p", events: []byte(events), err: errors.New("exit status 1")})
 	require.False(t, sum.close())
 	require.Contains(t, out.String(), "FAIL: p TestA TestB\n")
+}
+
+func TestSummaryListsTheLargestPackages(t *testing.T) {
+	t.Parallel()
+	sum := summary{out: io.Discard}
+	for i, dir := range strings.Fields("a b c d e f g h i j k") {
+		sum.add(result{dir: dir, cpu: time.Duration(i) * time.Second})
+	}
+	var out strings.Builder
+	sum.out = &out
+	sum.close()
+	require.Regexp(t, `(?s)servers:\s+10\.0  k\n.* 1\.0  b\n\S`, out.String())
 }
 
 func TestRunWithoutATestFails(t *testing.T) {

@@ -30,6 +30,7 @@ type summary struct {
 	mu       sync.Mutex
 	finished int
 	totals   totals
+	costs    []result  // without their events
 	promises []promise // empty unless the run includes promisesDir
 }
 
@@ -47,6 +48,9 @@ func (s *summary) add(r result) {
 	for _, e := range events {
 		switch {
 		case e.Test == "":
+			if strings.Contains(e.Output, "\t(cached)") {
+				s.totals.Reused++
+			}
 		case e.Action == "output":
 			if m := logLine.FindStringSubmatch(e.Output); m != nil {
 				lastLog[e.Test] = m[1]
@@ -68,6 +72,7 @@ func (s *summary) add(r result) {
 		}
 	}
 	s.finished++
+	s.costs = append(s.costs, result{dir: r.dir, cpu: r.cpu})
 	if !ok {
 		s.totals.fail(r.dir, failed)
 	}
@@ -118,6 +123,10 @@ func (s *summary) progress(format string, args ...any) {
 // close prints the totals and reports whether the run passed.
 func (s *summary) close() bool {
 	t := s.totals
+	s.printLargest()
+	if t.Reused > 0 {
+		fmt.Fprintf(s.out, "Packages with reused results: %d; TEST_FLAGS=-count=1 runs every test again\n", t.Reused)
+	}
 	if s.noRace {
 		fmt.Fprintln(s.out, "SKIPPED: the race detector needs cgo and a C compiler (apt install gcc libc6-dev; xcode-select --install)")
 	}
@@ -142,6 +151,20 @@ func (s *summary) close() bool {
 	s.printPromises()
 	fmt.Fprintf(s.out, "%d passed, %d failed, %d skipped\n", t.Passed, t.Failed, skipped) // .ci/run reads this line
 	return t.Failed == 0 && !t.empty()
+}
+
+// largestShown is the number of packages whose cost a long run repeats at its end.
+const largestShown = 10
+
+func (s *summary) printLargest() {
+	if len(s.costs) <= largestShown {
+		return
+	}
+	slices.SortFunc(s.costs, func(a, b result) int { return cmp.Compare(b.cpu, a.cpu) })
+	fmt.Fprintln(s.out, "The largest packages, in CPU seconds without the shared servers:")
+	for _, r := range s.costs[:largestShown] {
+		fmt.Fprintf(s.out, "  %7.1f  %s\n", r.cpu.Seconds(), r.dir)
+	}
 }
 
 func (s *summary) printPromises() {

@@ -10,6 +10,7 @@ import (
 // totals are the results of a run so far.
 type totals struct {
 	Passed, Failed int
+	Reused         int // the packages with a result from the cache
 	LeftToFull     int
 	Failures       []string            // each a directory, and the names of its failed top-level tests
 	Skips          map[string][]string // by reason, the directory of each skipped test

@@ -10,7 +10,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 )
 
 const (
@@ -30,7 +32,11 @@ func CI() bool { return os.Getenv("CI") == "true" }
 // Lookup returns the value of the named variable: from the environment, else
 // from the file which `make services` writes.
 func Lookup(name string) (string, error) {
-	if value := os.Getenv(name); value != "" {
+	value, _ := syscall.Getenv(name) // unlike os.Getenv, this does not put the value into the key of go test's cache
+	if !IsTemporary(name) {
+		value = os.Getenv(name)
+	}
+	if value != "" {
 		return value, nil
 	}
 	directory, err := os.Getwd()
@@ -88,6 +94,15 @@ func declaresModule(goMod []byte) bool {
 		}
 	}
 	return false
+}
+
+// TemporaryVariable lists the address variables of the servers that this checkout has started.
+const TemporaryVariable = "ACKAFTER_TEMPORARY"
+
+// IsTemporary reports whether the server in the named variable is one that this checkout has started. Its port differs
+// after each start, which says nothing about a test's result.
+func IsTemporary(name string) bool {
+	return slices.Contains(strings.Fields(os.Getenv(TemporaryVariable)), name)
 }
 
 // MissingVariable returns the variable that explains why the named address variable is unset.
