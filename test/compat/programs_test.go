@@ -28,15 +28,15 @@ func testedPackages() []string {
 // skippedTests check the repository instead of the library, repeat the type check, or generate load.
 var skippedTests = []string{
 	"TestGoBlocksCompile", "TestBlockFilesCompile", "TestExamplesCompileOutsideTheirPackages", "TestCodeToCopyImportsNothingInternal",
-	"TestNamesInTheDocumentationExist", "TestDocumentedTestsExist", "TestGuidesHaveNoHistory", "TestLinksResolve", "TestPagesNamedInSourcesExist",
-	"TestEveryGuaranteeHasATest", "TestEveryPromiseHasConditionsAndATest", "TestPathOfAMessageLinksToItsFunctions",
+	"TestNamesInTheDocumentationExist", "TestDocumentedTestsExist", "TestEveryExampleIsListedWithItsCommand", "TestLinksResolve", "TestPagesNamedInSourcesExist",
+	"TestEveryGuaranteeHasATest", "TestEveryPromiseLinksToItsTest", "TestPathOfAMessageLinksToItsFunctions",
 	"TestMethodsOfAFailedAttemptExist", "TestPersonalDataPageNamesEveryTable", "TestProgramOfPackageConsumerAppliesPaymentsOnce",
 	"TestShopSurvivesKills",
 }
 
 // slowTests install the library into a new module, or start a broker. They are left to make test-full.
 var slowTests = []string{
-	"TestTutorial", "TestREADMECommandsBookAPaymentFromAnEmptyModule", "TestBrokerGuideCommands",
+	"TestTutorial", "TestTutorialWithABroker", "TestREADMECommandsBookAPayment", "TestBrokerGuideCommands",
 	"TestShovelReturnsDeadLettersWithTheirRoutingKeys", "TestReplacingALiveQueue",
 }
 

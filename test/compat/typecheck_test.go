@@ -119,14 +119,25 @@ func (c *checker) breaks() (found []string) {
 	return found
 }
 
-// checkPrograms checks the blocks of a page that are whole programs.
+// checkPrograms checks the blocks of a page that are whole programs. One without a function main is a further file of the
+// program before it, such as its test.
 func (c *checker) checkPrograms(name string) (found []string) {
 	page := c.files[name]
+	var programs [][]*ast.File
 	for _, b := range page.blocks {
-		if block := page.text[b.start:b.end]; isProgram(block) {
-			earlierLines := strings.Repeat("\n", strings.Count(page.text[:b.start], "\n"))
-			found = append(found, c.check(c.parse(name, earlierLines+block))...)
+		block := page.text[b.start:b.end]
+		if !isProgram(block) {
+			continue
 		}
+		if strings.Contains(block, "func main(") || len(programs) == 0 {
+			programs = append(programs, nil)
+		}
+		earlierLines := strings.Repeat("\n", strings.Count(page.text[:b.start], "\n"))
+		last := len(programs) - 1
+		programs[last] = append(programs[last], c.parse(name, earlierLines+block))
+	}
+	for _, parsed := range programs {
+		found = append(found, c.check(parsed...)...)
 	}
 	return found
 }
