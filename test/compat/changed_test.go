@@ -70,14 +70,14 @@ func TestOnlyChangedTestsOfThePreviousReleaseRun(t *testing.T) {
 		return tree{
 			dir + "/main.go":        {text: "package main"},
 			dir + "/main_test.go":   {text: "package main; func TestPage() { read(guide) }; func TestOrder() { order() }"},
-			dir + "/helper_test.go": {text: `package main; const guide = "../../docs/guide.md"; func order() { pay(1) }`},
-			"docs/guide.md":         {text: "a page"},
-			"docs/other.md":         {text: "a page"},
+			dir + "/helper_test.go": {text: `package main; const guide = "../../pages/guide.md"; func order() { pay(1) }`},
+			"pages/guide.md":        {text: "a page"},
+			"pages/other.md":        {text: "a page"},
 		}
 	}
 	for name, want := range map[string][]string{
-		"docs/other.md":         nil,
-		"docs/guide.md":         {"TestPage"},
+		"pages/other.md":        nil,
+		"pages/guide.md":        {"TestPage"},
 		dir + "/helper_test.go": {"TestOrder"},
 		dir + "/main.go":        {"TestOrder", "TestPage"},
 	} {
