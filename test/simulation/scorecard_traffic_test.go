@@ -38,7 +38,9 @@ type traffic struct {
 	mu          sync.Mutex
 	messages    []trafficMessage
 	failedCalls int
-	repaired    bool // no call fails any more
+	repaired    bool          // no call fails any more
+	bySecond    map[int64]int // the calls, for incident.perSecond
+	freeAt      time.Time     // when a serial provider has handled its calls
 }
 
 type trafficMessage struct {
@@ -72,6 +74,7 @@ func newTraffic(i incident) *traffic {
 		faultBegins: now.Add(trafficWarmUp + i.buildUp),
 		faultEnds:   now.Add(trafficWarmUp + i.buildUp + i.lasts),
 		nextMessage: now,
+		bySecond:    map[int64]int{},
 	}
 }
 
@@ -137,7 +140,11 @@ func (tr *traffic) handle(_ context.Context, tx pgx.Tx, messages []*consumer.Mes
 		time.Sleep(tr.failureTime(numbers[0]))
 		return tr.err
 	}
-	time.Sleep(tr.workTime(numbers[0]))
+	took, err := tr.serve(numbers[0])
+	time.Sleep(took)
+	if err != nil {
+		return err
+	}
 	tr.markHandled(numbers)
 	return inbox.Queue(tx, "insert into effects (number, key) select * from unnest($1::int[], $2::text[])", numbers, keys)
 }
@@ -167,6 +174,31 @@ func (tr *traffic) call(n int) bool {
 	}
 	tr.failedCalls++
 	return false
+}
+
+// serve returns the duration and the result of a call for message n, to a provider that is not faulty.
+func (tr *traffic) serve(n int) (time.Duration, error) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	now := time.Now()
+	work := tr.workTime(n)
+	switch {
+	case tr.perSecond > 0 && tr.affects(n):
+		tr.bySecond[now.Unix()]++
+		if tr.bySecond[now.Unix()] > tr.perSecond {
+			tr.failedCalls++
+			return work, consumer.Postpone(time.Second, 24*time.Hour, errProviderQuota)
+		}
+	case tr.serial && tr.affects(n):
+		took := max(tr.freeAt.Sub(now), 0) + work
+		if took > incidentCallTimeout {
+			tr.failedCalls++
+			return incidentCallTimeout, consumer.Permanent(errProviderQueue)
+		}
+		tr.freeAt = now.Add(took)
+		return took, nil
+	}
+	return work, nil
 }
 
 // providerFails reports whether the provider that message n may need is faulty now. The caller holds tr.mu.
