@@ -49,10 +49,8 @@ func (w *work) runRiver(ctx context.Context, b broker) error {
 	h := newHandoff(w, 3*maxWorkers)
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(ctx context.Context, job *river.Job[riverJob]) error {
-		if w.Case.CallTime > 0 {
-			if _, err := w.call(ctx); err != nil {
-				return err
-			}
+		if err := w.callInJob(ctx); err != nil {
+			return err
 		}
 		if err := completeRiverJob(ctx, w, job, order(job.Args)); err != nil {
 			return err

@@ -28,8 +28,12 @@ func RecordUse(ctx context.Context, u steprow.Use) {
 	g := f.guard
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.ended {
-		g.atCommit.stepUses = append(g.atCommit.stepUses, u)
+	if g.ended {
+		return
+	}
+	g.atCommit.stepUses = append(g.atCommit.stepUses, u)
+	if handler := aftercommit.HandlerOf(ctx); handler != nil && g.batched && g.tenure.number == 0 {
+		g.atCommit.usedEarly = append(g.atCommit.usedEarly, handler.MessageID())
 	}
 }
 
