@@ -62,14 +62,32 @@ func TestTutorial(t *testing.T) {
 	require.Regexp(t, `receipts\s+2\s`, run(showOutbox).wait())
 }
 
+// The test of the tutorial passes the crash that the page names, and catches its wrong handler.
+func TestTutorialTestCatchesTheWrongHandler(t *testing.T) {
+	t.Parallel()
+	blocks := goBlock.FindAllStringSubmatch(page(t, "docs/tutorial.md"), 3)
+	program, test, mistake := blocks[0][1], blocks[1][1], blocks[2][1]
+	program = regexp.MustCompile(`err := inbox.ExecOne.*\n`).ReplaceAllLiteralString(program, mistake)
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "main_test.go"), []byte(test), 0o600))
+
+	sh := shell{t, root}
+	sh.compile(`go test -c -vet=off -ldflags=-s -o "$DIR/test" "$DIR"/*.go`, "DIR="+dir)
+	output := sh.run(`"$DIR/test" -test.v -test.run 'TestBook/fault/(killed_before_ack|two_messages_at_once)' || true`,
+		"DIR="+dir, "DATABASE_URL="+pgtest.URL(t)).wait()
+	require.Contains(t, output, "--- PASS: TestBook/fault/killed_before_ack")
+	require.Contains(t, output, "--- FAIL: TestBook/fault/two_messages_at_once")
+}
+
 // finalTutorialProgram applies the edits of the last three steps to the tutorial's program.
 func finalTutorialProgram(t *testing.T) string {
 	page, err := os.ReadFile(filepath.Join(root, "docs/tutorial.md"))
 	require.NoError(t, err)
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	require.Len(t, blocks, 6)
-	program, source, publisher := blocks[0][1], blocks[1][1], blocks[2][1]
-	declaration, send, handler := blocks[3][1], blocks[4][1], blocks[5][1]
+	require.Len(t, blocks, 8)
+	program, source, publisher := blocks[0][1], blocks[3][1], blocks[4][1]
+	declaration, send, handler := blocks[5][1], blocks[6][1], blocks[7][1]
 	for old, replacement := range map[string]string{
 		`brokers/memory"`:                     `brokers/rabbitmq"; "github.com/ackafter/ackafter/command"`,
 		`func book`:                           declaration + "func book",

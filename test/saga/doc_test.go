@@ -3,6 +3,6 @@
 // actions, retention and SIGKILL. It then compares the provider's ledger with the committed orders.
 // SAGA_SEED selects other faults.
 //
-// Further tests run the handlers of docs/sagas.md through package consumertest, and count the refunds of its
+// Further tests run the sagas of docs/steps.md through package consumertest, and count the refunds of its
 // cancellation and of "Refunds" in docs/payments.md.
 package saga

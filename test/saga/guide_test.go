@@ -20,7 +20,7 @@ import (
 	"github.com/ackafter/ackafter/steps"
 )
 
-// keylessShop follows the rules of docs/sagas.md that examples/saga does not need: its provider has no idempotency
+// keylessShop follows the rules of docs/steps.md#sagas that examples/saga does not need: its provider has no idempotency
 // keys, and an SQL statement can reject an order after its charge.
 type keylessShop struct {
 	steps  *steps.Store

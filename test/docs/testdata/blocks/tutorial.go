@@ -12,6 +12,7 @@ import (
 	"github.com/ackafter/ackafter/brokers/rabbitmq"
 	"github.com/ackafter/ackafter/command"
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/inbox"
 )
 
 func _() consumer.Source {
@@ -27,7 +28,19 @@ func _(app *ackafter.App) {
 	app.Publish(publisher)
 }
 
-type payment struct{ Account string }
+type payment struct {
+	Account string
+	Cents   int64
+}
+
+func _(ctx context.Context, tx pgx.Tx, p payment) error {
+	var balance int64
+	if err := tx.QueryRow(ctx, `select balance from accounts where id = $1`, p.Account).Scan(&balance); err != nil {
+		return err
+	}
+	err := inbox.ExecOne(ctx, tx, `update accounts set balance = $2 where id = $1`, p.Account, balance+p.Cents)
+	return err
+}
 
 var (
 	mails = &command.Queue{Name: "mails"}
