@@ -173,7 +173,7 @@ func (w *world) strings(sql string, args ...any) []string {
 	return values
 }
 
-// post returns the body of a response with status 200. It retries until ctx is done, unless another payment is in progress.
+// post returns the body of a response with status 200. It retries until ctx is done.
 func (w *world) post(ctx context.Context, path string, header http.Header, body []byte) (response []byte, ok bool) {
 	for ; ctx.Err() == nil; syncutil.Sleep(ctx, 50*time.Millisecond) {
 		request, _ := http.NewRequestWithContext(ctx, http.MethodPost, fmt.Sprint("http://", w.listener.Addr(), path), bytes.NewReader(body))
@@ -187,9 +187,6 @@ func (w *world) post(ctx context.Context, path string, header http.Header, body 
 		_ = r.Body.Close()
 		if err == nil && r.StatusCode == http.StatusOK {
 			return response, true
-		}
-		if bytes.Contains(response, []byte("a payment of this order is in progress")) {
-			break
 		}
 	}
 	return nil, false
@@ -220,10 +217,7 @@ func (w *world) shop(ctx context.Context, n int) {
 	if !assert.NoError(w.t, json.Unmarshal(response, &id)) {
 		return
 	}
-	pay := func(ctx context.Context, card, key string) (accepted bool) {
-		_, accepted = call(ctx, "/orders/"+id+"/pay?card="+card, key)
-		return accepted
-	}
+	pay := func(ctx context.Context, card, key string) { call(ctx, "/orders/"+id+"/pay?card="+card, key) }
 	impatient, cancel := context.WithTimeout(ctx, time.Duration(n%7)*20*time.Millisecond)
 	defer cancel()
 	allowed := []string{"shipped"}
@@ -232,9 +226,7 @@ func (w *world) shop(ctx context.Context, n int) {
 		allowed = []string{"expired"}
 	case 1, 2:
 		pay(ctx, []string{"declined", "detached"}[n%2], "first card")
-		if !poll.Within(3*time.Second, func() bool { return pay(ctx, "succeeded", "second card") }) { // the first waits for a retry
-			allowed = []string{"expired"}
-		}
+		pay(ctx, "succeeded", "second card")
 	case 3: // the order expires while it is paid
 		w.exec(`update ackafter.outbox_scheduled set not_before = now() where aggregateid = $1`, id)
 		pay(ctx, "succeeded", "pay")
@@ -337,7 +329,7 @@ func (w *world) resolve() {
 	defer store.Close()
 	failed, err := failures.New(w.pool, failures.Config{})
 	require.NoError(w.t, err)
-	for _, step := range []string{"charge", "repay"} {
+	for _, step := range []string{"pay", "return"} {
 		for _, id := range w.strings(`select scope_id from ackafter.steps where step = $1 and call_key = any ($2)`, step, w.stuckKeys()) {
 			require.NoError(w.t, steps.Resolve(w.t.Context(), store.Of("orders", id), step, nil))
 			require.NoError(w.t, failed.Retry(w.t.Context(), "orders", id))

@@ -26,13 +26,13 @@ func TestSecondCardDoesNotShowTheDeclineOfTheFirst(t *testing.T) {
 
 	w.stripe.locked(func() { // Stripe has not responded yet
 		w.call("cus_1", "/orders/"+order+"/pay?card=succeeded", "second card")
-		require.Equal(t, orderState{Status: "charging"}, w.show("cus_1", order))
-		_, accepted := w.post(t.Context(), "/orders/"+order+"/pay?card=declined", http.Header{"X-Customer": {"cus_1"}, "Idempotency-Key": {"third"}}, nil)
-		require.False(t, accepted, "a third card must not be dropped silently")
+		require.Empty(t, w.show("cus_1", order).Declined)
+		w.call("cus_1", "/orders/"+order+"/pay?card=declined", "third card")
 	})
 
 	w.settle()
 	require.Equal(t, orderState{Status: "shipped"}, w.show("cus_1", order))
+	w.requireBalance("cus_1", 1, 0)
 }
 
 func TestCustomersReadNoInternalErrors(t *testing.T) {

@@ -4,8 +4,7 @@ create table if not exists orders (
 	cents    bigint not null,
 	status   text not null, -- README.md lists the values
 	intent   text,          -- the PaymentIntent that has paid the order, or is pending
-	declined text,          -- why the last payment has failed, for your staff
-	canceled boolean not null default false -- a refund was requested while the order was charging
+	declined text           -- why the last payment has failed, for your staff
 );
 
 create table if not exists shipments (
