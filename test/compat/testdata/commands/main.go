@@ -19,6 +19,7 @@ import (
 	"github.com/ackafter/ackafter"
 	"github.com/ackafter/ackafter/command"
 	"github.com/ackafter/ackafter/outbox"
+	"github.com/ackafter/ackafter/steps"
 )
 
 type payment struct { // not in alphabetical order, so that its hash depends on the encoding
@@ -47,10 +48,11 @@ func main() {
 	check(err)
 	defer s.app.Close()
 
-	orders := &command.Queue{Name: "orders", Writer: outbox.Writer{Schema: s.schema}}
+	orders := &command.Queue{Name: "orders", Service: "shop", Writer: outbox.Writer{Schema: s.schema}}
 	s.charge = orders.Command("charge", func(p payment) string { return p.Order })
 	s.expire = orders.Command("expire", func(order string) string { return order })
-	s.app.Handle(orders, s.charge.Call(command.Call[payment, string]{Do: s.call, Book: s.book}), s.expire.Handle(s.expireOrder))
+	call := command.Call[payment, string]{Do: s.call, Book: s.book, Options: []steps.Option{steps.KeyLifetime(24 * time.Hour)}}
+	s.app.Handle(orders, s.charge.Call(call), s.expire.Handle(s.expireOrder))
 	if s.resuming {
 		s.resume(ctx)
 	} else {
