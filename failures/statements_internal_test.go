@@ -52,7 +52,7 @@ func (f statementsFile) addLists(t *testing.T) {
 	now := time.Now()
 	_, err = f.store.List(ctx, Filter{
 		Subscriber: "billing", Reasons: []consumer.Reason{consumer.ReasonFailed}, IDs: []string{"m1"},
-		FailedSince: now, FailedBefore: now, MaxSequence: 1, ForGood: true, ErrorContains: "declined", BodyContains: "order",
+		FailedSince: now, FailedBefore: now, UneditedSince: now, MaxSequence: 1, ForGood: true, ErrorContains: "declined", BodyContains: "order",
 		Type: "paid", Topic: "orders", Key: "o1", Messages: []Match{{"billing", "m1"}}, StepsInEffect: true,
 	}, ListOptions{After: cursorPosition{Subscriber: "billing", ID: "m0"}.cursor()})
 	require.NoError(t, err)
@@ -112,6 +112,12 @@ func (f statementsFile) addLookup(t *testing.T) {
 	f.Add("lookUpOriginal", f.sent.Last(t, "select replaced_body"))
 	f.Add("lookUpEdit", f.sent.Last(t, "select edited_body"))
 	f.Add("lookUpSteps", f.sent.Last(t, "call_key"))
+
+	processed := Record{Subscriber: "billing", ID: "m1", State: StateProcessed}
+	caps, err := f.store.capabilities(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, f.store.lookUpRecorded(t.Context(), caps, &processed))
+	f.Add("lookUpRecorded", f.sent.Last(t, "json_to_recordset"))
 }
 
 func (f statementsFile) addMoves(t *testing.T) {

@@ -194,7 +194,7 @@ from moved;
 prepare edit as
 with kept as (
     insert into "ackafter"."operator_actions" (
-        actor, action, subscriber_id, message_id, note, replaced_body, edited_body
+        actor, action, subscriber_id, message_id, note, replaced_body, edited_body, acted_at
     )
     values (
         coalesce(nullif($4::text, ''), current_user::text),
@@ -207,7 +207,8 @@ with kept as (
             from "ackafter"."failed_messages"
             where subscriber_id = $1::text and message_id = $2::text
         ),
-        $3::bytea
+        $3::bytea,
+        clock_timestamp()
     )
 )
 update "ackafter"."failed_messages"
@@ -245,14 +246,18 @@ select subscriber_id,
     message_time,
     position,
     coalesce(octet_length(body), 0),
+    coalesce((properties ->> 'extra_tries')::int, 0),
+    (ahead_of = next_attempt_at and unfinished = 0) is true,
     message_key,
     header_keys,
     header_values,
     body,
     (
         case
+            when properties -> 'extra_tries' is null then case
             when properties -> 'discard_sequence' is null then properties
             else nullif(properties - 'discard_sequence', '{}') end
+            else nullif(properties - 'extra_tries' - 'discard_sequence', '{}') end
     )::text
 from (
     select *,
@@ -405,20 +410,45 @@ select subscriber_id,
     message_time,
     position,
     coalesce(octet_length(body), 0),
+    coalesce((properties ->> 'extra_tries')::int, 0),
+    (ahead_of = next_attempt_at and unfinished = 0) is true,
     message_key,
     header_keys,
     header_values,
     body,
     (
         case
+            when properties -> 'extra_tries' is null then case
             when properties -> 'discard_sequence' is null then properties
             else nullif(properties - 'discard_sequence', '{}') end
+            else nullif(properties - 'extra_tries' - 'discard_sequence', '{}') end
     )::text
 from "ackafter"."failed_messages"
 where subscriber_id = $1::text and message_id = $2::text;
 
 prepare groups as
-select subscriber_id, reason, pattern, signature, messages, for_good, oldest, newest, message_id
+select subscriber_id,
+    reason,
+    pattern,
+    signature,
+    messages,
+    for_good,
+    oldest,
+    newest,
+    greatest(
+        newest,
+        (
+            select max(last_failed_at)
+            from (
+                select last_failed_at
+                from "ackafter"."failed_messages"
+                where error_signature = g.signature and subscriber_id = g.subscriber_id and reason = g.reason
+                order by failed_at
+                limit 1000
+            ) sample
+        )
+    ),
+    message_id
 from (
     select subscriber_id,
         reason,
@@ -588,7 +618,9 @@ select subscriber_id,
     topic,
     message_time,
     position,
-    coalesce(octet_length(body), 0)
+    coalesce(octet_length(body), 0),
+    coalesce((properties ->> 'extra_tries')::int, 0),
+    (ahead_of = next_attempt_at and unfinished = 0) is true
 from "ackafter"."failed_messages"
 order by failed_at, subscriber_id, message_id
 limit 101;
@@ -606,15 +638,26 @@ select subscriber_id,
     topic,
     message_time,
     position,
-    coalesce(octet_length(body), 0)
+    coalesce(octet_length(body), 0),
+    coalesce((properties ->> 'extra_tries')::int, 0),
+    (ahead_of = next_attempt_at and unfinished = 0) is true
 from "ackafter"."failed_messages"
 where subscriber_id = $1::text
     and reason = $2::text
     and message_id = any ($3::text[])
     and failed_at >= $4::timestamptz
     and failed_at < $5::timestamptz
-    and (sequence <= $6::int8) is true
-    and topic = $7::text
+    and not exists (
+        select
+        from (
+            select subscriber_id as edited_subscriber, message_id as edited_id
+            from "ackafter"."operator_actions"
+            where action = 'edit' and acted_at >= $6::timestamptz
+        ) edits
+        where edited_subscriber = subscriber_id and edited_id = message_id offset 0
+    )
+    and (sequence <= $7::int8) is true
+    and topic = $8::text
     and (
         (next_attempt_at is null and reason <> 'behind')
             or (
@@ -623,10 +666,10 @@ where subscriber_id = $1::text
                     and split_part(subscriber_id, '/', 1) = 'ackafter.outbox'
             )
     )
-    and position($8::bytea in body) > 0
+    and position($9::bytea in body) > 0
     and (subscriber_id, message_id) in (
         select subscriber, id
-        from unnest($9::text[], $10::text[]) with ordinality as given (subscriber, id, n)
+        from unnest($10::text[], $11::text[]) with ordinality as given (subscriber, id, n)
     )
     and exists (
         select
@@ -663,10 +706,10 @@ where subscriber_id = $1::text
         ) steps
         where state in ('done', 'started', 'undoing')
     )
-    and strpos(error, $11::text) > 0
-    and message_type = $12::text
-    and encode(message_key, 'escape') = encode($13::bytea, 'escape')
-    and (failed_at, message_id) > ($14::timestamptz, $15::text)
+    and strpos(error, $12::text) > 0
+    and message_type = $13::text
+    and encode(message_key, 'escape') = encode($14::bytea, 'escape')
+    and (failed_at, message_id) > ($15::timestamptz, $16::text)
 order by failed_at, message_id
 limit 101;
 
@@ -682,6 +725,8 @@ from (
         failed_at as first_failed_at,
         last_failed_at,
         null::timestamptz as next_attempt_at,
+        null::timestamptz as ahead_of,
+        0 as unfinished,
         null::text as error_pattern,
         null::text as error_signature,
         message_type,
@@ -690,6 +735,7 @@ from (
         message_time,
         position,
         body,
+        properties,
         properties -> 'discard_sequence' as sequence
     from "ackafter"."discarded_messages" d
     where not exists (
@@ -772,17 +818,22 @@ select subscriber_id,
     message_time,
     position,
     coalesce(octet_length(body), 0),
+    coalesce((properties ->> 'extra_tries')::int, 0),
+    (ahead_of = next_attempt_at and unfinished = 0) is true,
     message_key,
     header_keys,
     header_values,
     body,
     (
         case
+            when properties -> 'extra_tries' is null then case
             when properties -> 'discard_sequence' is null then properties
             else nullif(properties - 'discard_sequence', '{}') end
+            else nullif(properties - 'extra_tries' - 'discard_sequence', '{}') end
     )::text
 from (
-    select *, null::timestamptz as next_attempt_at from "ackafter"."discarded_messages"
+    select *, null::timestamptz as next_attempt_at, null::timestamptz as ahead_of, 0 as unfinished
+    from "ackafter"."discarded_messages"
 ) as discarded
 where subscriber_id = $1::text and message_id = $2::text
 order by discarded_at desc
@@ -814,6 +865,18 @@ from "ackafter"."processed_messages"
 where subscriber_id = $1::text and message_id = $2::text
 limit 1;
 
+prepare look_up_recorded as
+select coalesce(e.type, ''), coalesce(e.key, '')
+from (
+    select recorded_at, kind, name, entries
+    from "ackafter"."timeline"
+    where terms @> array[$1::int4] offset 0
+) found,
+    json_to_recordset(entries) e (id text, key text, type text)
+where kind = 'message' and name = $2::text and e.id = $3::text
+order by recorded_at desc
+limit 1;
+
 prepare look_up_redeliveries as
 select times, last_at
 from "ackafter"."redeliveries"
@@ -821,7 +884,20 @@ where subscriber_id = $1::text and message_id = $2::text
 limit 1;
 
 prepare look_up_steps as
-select scope, scope_id, step, state::text, call_key, substr(result, 1, 1000)
+select scope,
+    scope_id,
+    step,
+    state::text,
+    call_key,
+    substr(result, 1, 1000),
+    coalesce(
+        left(
+            nullif(regexp_replace(error, '(^|( [(]strict[)])?; )result entered by an operator$', ''), ''),
+            1000
+        ),
+        ''
+    ),
+    input_hash is not null
 from (select $1::text, $2::text) message (subscriber, id),
     lateral (
         select *
