@@ -16,6 +16,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/failures"
+	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 )
 
 // ErrNotCounted is wrapped if a bulk change would affect messages that its confirmation has not counted.
@@ -35,6 +36,8 @@ type Counted struct {
 	Sequence int64
 	// Digest identifies the messages. It is zero if they are discarded, and so cannot change, or if there are too many.
 	Digest uint64
+	// Content identifies their bodies and reasons, and for a discard their errors. Zero means that it is unknown.
+	Content uint64
 }
 
 // Narrow returns f without the messages that were set aside or restored since the count.
@@ -48,11 +51,17 @@ func (c Counted) Narrow(f failures.Filter) failures.Filter {
 
 const countedFormat = "%d.%d.%d"
 
-// String returns the form for a URL or a flag. It ends with the digest, if there is one.
+// ContentSeparator precedes Counted.Content in the result of [Counted.String].
+const ContentSeparator = "_"
+
+// String returns the form for a URL or a flag. It ends with the digests, if there are any.
 func (c Counted) String() string {
 	text := fmt.Sprintf(countedFormat, c.Messages, c.Sequence, c.At.UnixMicro())
 	if c.Digest != 0 {
 		text += "-" + strconv.FormatUint(c.Digest, 16)
+	}
+	if c.Content != 0 {
+		text += ContentSeparator + strconv.FormatUint(c.Content, 16)
 	}
 	return text
 }
@@ -61,7 +70,9 @@ func (c Counted) String() string {
 func ParseCounted(text string) (Counted, error) {
 	var c Counted
 	var at int64
-	bounds, digest, _ := strings.Cut(text, "-")
+	messages, content, _ := strings.Cut(text, ContentSeparator)
+	bounds, digest, _ := strings.Cut(messages, "-")
+	c.Content, _ = strconv.ParseUint(content, 16, 64)
 	c.Digest, _ = strconv.ParseUint(digest, 16, 64) // the comparison below rejects an invalid one
 	_, err := fmt.Sscanf(bounds, countedFormat, &c.Messages, &c.Sequence, &at)
 	c.At = time.UnixMicro(at)
@@ -105,22 +116,29 @@ func (b Bulk) Count(ctx context.Context, f failures.Filter) (c Counted, err erro
 		}
 		c.Sequence = last[0]
 	}
-	c.Messages, c.Digest, err = b.identify(ctx, c.Narrow(f), c.At)
-	return c, err
+	found, err := b.identify(ctx, c.Narrow(f), c.At)
+	found.At = c.At
+	found.Sequence = c.Sequence
+	return found, err
 }
 
 // Select returns f for only the messages of c, and their number. The error wraps [ErrNotCounted] if others have joined
 // or replaced them, as when a message now has the error that f names.
 //
-// Messages may leave, or no change could be confirmed while retries succeed. The digest then says nothing about the
-// rest, so Select also leaves out those that have failed since the count: only a failure makes a message match anew.
+// It leaves out a message that was edited since the count. Others may leave too, or no change could be confirmed while
+// retries succeed. The digest then says nothing about the rest, so Select also leaves out those that have failed since the
+// count: only a failure makes a message match anew.
 func (b Bulk) Select(ctx context.Context, c Counted, f failures.Filter) (failures.Filter, int64, error) {
-	f = c.Narrow(f)
+	f, err := b.withoutEdited(ctx, c, c.Narrow(f))
+	if err != nil {
+		return f, 0, err
+	}
 	now, err := Now(ctx, b.Pool)
 	if err != nil {
 		return f, 0, err
 	}
-	n, digest, err := b.identify(ctx, f, now)
+	found, err := b.identify(ctx, f, now)
+	n, digest := found.Messages, found.Digest
 	hasDigests := n == c.Messages && digest != 0 && c.Digest != 0
 	switch {
 	case err != nil:
@@ -129,6 +147,8 @@ func (b Bulk) Select(ctx context.Context, c Counted, f failures.Filter) (failure
 		return f, 0, fmt.Errorf("%w: %d instead of %d", ErrNotCounted, n, c.Messages)
 	case hasDigests && digest != c.Digest:
 		return f, 0, fmt.Errorf("%w: at least one has taken the place of another", ErrNotCounted)
+	case hasDigests && c.Content != 0 && found.Content != c.Content:
+		return f, 0, fmt.Errorf("%w: at least one has changed", ErrNotCounted)
 	case hasDigests:
 		f.LastFailedBefore = now // another one can begin to match before the change
 		return f, n, nil
@@ -143,30 +163,55 @@ func (b Bulk) Select(ctx context.Context, c Counted, f failures.Filter) (failure
 	return f, n, err
 }
 
+// withoutEdited leaves edits to the digest if the role cannot read the history. A discarded message cannot be edited.
+func (b Bulk) withoutEdited(ctx context.Context, c Counted, f failures.Filter) (failures.Filter, error) {
+	catalog, err := pgrole.ReadCatalog(ctx, b.Pool, b.Schema, "operator_actions")
+	if err == nil && b.Verb != Restore && catalog.Can("select", "operator_actions") {
+		f.UneditedSince = c.At
+	}
+	return f, err
+}
+
+// contentSQL selects what an operator's decision rests on, for the messages with the subscribers $1 and the IDs $2. $3 adds
+// the error, without the parts that differ between attempts.
+const contentSQL = `select jsonb_build_array(name, id, reason, encode(sha256(body), 'hex'), case when $3::bool then signature end)::text
+from unnest($1::text[], $2::text[]) given (name, id), lateral (select reason, body, ` + signatureSQL + ` as signature
+	from {schema}."failed_messages" where subscriber_id = name and message_id = id offset 0) m`
+
 // maxDigested limits the messages that are listed for a digest.
 const maxDigested = 1000
 
-// identify returns the number of messages that the change would affect with f, and their Counted.Digest.
-func (b Bulk) identify(ctx context.Context, f failures.Filter, now time.Time) (n int64, digest uint64, err error) {
-	n, err = b.total(ctx, f)
-	if err != nil || n == 0 || n > maxDigested || b.Verb == Restore {
-		return n, 0, err
+// identify returns the number and the digests of the messages that the change would affect with f.
+func (b Bulk) identify(ctx context.Context, f failures.Filter, now time.Time) (c Counted, err error) {
+	c.Messages, err = b.total(ctx, f)
+	if err != nil || c.Messages == 0 || c.Messages > maxDigested || b.Verb == Restore {
+		return c, err
 	}
 	if b.Verb == Retry {
 		f = asRetried(f)
 	}
 	page, err := b.Store.List(ctx, f, failures.ListOptions{Limit: maxDigested})
 	if err != nil || page.Next != "" {
-		return n, 0, err
+		return c, err
 	}
+	var messages []failures.Match
 	for _, m := range page.Messages {
-		if b.Verb == Retry && needsNoRetry(m, now) {
-			continue
+		if b.Verb != Retry || !needsNoRetry(m, now) {
+			messages = append(messages, failures.Match{Subscriber: m.Subscriber, ID: m.ID})
+			c.Digest ^= hashOf(fmt.Sprintf("%q %q", m.Subscriber, m.ID)) // a retry can change the order of the list
 		}
-		sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", m.Subscriber, m.ID))
-		digest ^= binary.BigEndian.Uint64(sum[:]) // a retry can change the order of the list
 	}
-	return n, digest, nil
+	subscribers, ids := columnsOf(messages)
+	contents, err := queryFailed(ctx, b.Pool, b.Schema, pgx.RowTo[string], contentSQL, subscribers, ids, b.Verb == Discard)
+	for _, content := range contents {
+		c.Content ^= hashOf(content)
+	}
+	return c, err
+}
+
+func hashOf(text string) uint64 {
+	sum := sha256.Sum256([]byte(text))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // needsNoRetry reports whether [failures.Store.RetryAll] skips m.
