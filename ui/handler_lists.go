@@ -40,8 +40,8 @@ func totalsOf(groups []failures.Group) groupTotals {
 		if i == 0 || g.Oldest.Before(o.Oldest) {
 			o.Oldest = g.Oldest
 		}
-		if g.Newest.After(o.Newest) {
-			o.Newest = g.Newest
+		if g.LastFailed.After(o.Newest) {
+			o.Newest = g.LastFailed
 		}
 	}
 	return o

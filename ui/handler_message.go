@@ -71,7 +71,9 @@ type messageView struct {
 	StepsWarning   string
 	OpenSteps      []operator.OpenStep
 	Uncertain      bool // only the resolution of an open step lets the message continue
+	Retried        bool // a step is open, and a worker is going to reach it again
 	Resolved       bool // the message has stopped at an uncertain step, and none of its steps is open now
+	MaxAttempts    int  // zero if it is unknown
 	Place          operator.Place
 	Outcome        *outcome // nil unless the page follows a retry
 }
@@ -107,8 +109,12 @@ func (h *Handler) viewOf(ctx context.Context, record failures.Record) (data mess
 		return data, err
 	}
 	data.CopyWarning = operator.CopyWarning(data.Copies)
-	data.OpenSteps = operator.UnsettledStepsOf(record)
-	data.Uncertain = len(operator.OpenStepsOf(record)) > 0 && record.Message.ForGood()
+	if record.Message.ForGood() {
+		data.OpenSteps = operator.UnsettledStepsOf(record)
+	}
+	data.Retried = len(operator.OpenStepsOf(record)) > 0 && !record.Message.ForGood()
+	data.Uncertain = len(operator.OpenStepsOf(record)) > 0 && record.Message.ForGood() && !operator.InputHasChanged(record)
+	data.MaxAttempts = operator.MaxAttempts(ctx, h.pool, h.cfg.Schema, record.Subscriber)
 	data.Resolved = operator.StepWasResolved(record)
 	data.Place, err = operator.PlaceOf(ctx, h.pool, h.cfg.Schema, record.Message)
 	return data, err

@@ -46,7 +46,7 @@ func (h *Handler) rewindsOf(ctx context.Context, recovery *status.Recovery) ([]s
 
 func pageOfAction(action status.Action) span {
 	switch action {
-	case status.ActionStart:
+	case status.ActionStart, status.ActionUnblock:
 		return span{Text: "Show the workers", Link: "workers"}
 	case status.ActionRewind:
 		return span{Text: "Show the rewinds", Link: "recovery#rewinds"}

@@ -45,7 +45,7 @@ func tone(outcome string) string {
 	switch outcome {
 	case "committed", "received", "published", "processed", "done":
 		return "processed"
-	case "set aside", "retrying", "outcome unknown", "started", "undoing", status.Held:
+	case "set aside", "retrying", "outcome unknown", "started", "undoing", "paused", status.Held, status.HeldByStep:
 		return "set_aside"
 	case "failed", "refused", "mismatch", "dead letter":
 		return "failed"

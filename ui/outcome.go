@@ -130,7 +130,7 @@ func (w retryWatch) outcomeOf(r failures.Record, place operator.Place) outcome {
 func (w retryWatch) outcomeOfSetAside(m *failures.Message) outcome {
 	next := "It requires action."
 	if !m.NextAttempt.IsZero() {
-		next = "The next attempt is in " + status.Span(m.NextAttempt.Sub(w.now)) + "."
+		next = "The next attempt is in " + status.Span(m.NextAttempt.Sub(w.now)) + operator.OrSooner(m.Summary) + "."
 	}
 	scheduled := !m.NextAttempt.IsZero()
 	failedSince := m.LastFailedAt.After(w.retried)

@@ -125,8 +125,9 @@ func TestFailedOrDiscardedTickIsNoSuccess(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(s.run(0, "jobs invoices --json")), &list))
 	require.Equal(t, []service.Job{{
 		Name: "invoices", Consumer: "jobs", Running: true, Skipped: []time.Time{},
-		LastSuccess: lastNight.AddDate(0, 0, -2), Unfinished: &service.Count{N: 2}, Next: lastNight.AddDate(0, 0, 1),
+		LastSuccess: lastNight.AddDate(0, 0, -2), Unfinished: &service.Count{N: 2}, Failing: true, Next: lastNight.AddDate(0, 0, 1),
 	}}, list.Jobs)
+	s.requireOutput(0, "jobs", "2 (failing)")
 }
 
 func TestJobCommandsNameTheRemedy(t *testing.T) {

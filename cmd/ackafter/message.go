@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,10 +124,12 @@ func showMessage(ctx context.Context, c *invocation) error {
 				t.row()
 			}
 			var place operator.Place
+			var maxAttempts int
 			if r.State == failures.StateSetAside {
 				place = placeOf(ctx, c, r.Message)
+				maxAttempts = operator.MaxAttempts(ctx, c.pool, c.schema, r.Subscriber)
 			}
-			printRecord(t, r, place)
+			printRecord(t, r, place, maxAttempts)
 			printResolutions(t, r)
 		}
 	})
@@ -167,19 +170,18 @@ func isTerminal(w io.Writer) bool {
 	return err != nil || info.Mode()&os.ModeCharDevice != 0
 }
 
-func printRecord(t *printer, r failures.Record, place operator.Place) {
+func printRecord(t *printer, r failures.Record, place operator.Place, maxAttempts int) {
 	if r.State == failures.StateSetAside {
-		t.linef("%s: set aside, %s", r.ID, operator.Next(r.Message.Summary))
-		advice := operator.AdviceFor(r.Message.Summary)
-		if operator.StepWasResolved(r) {
-			advice = operator.ResolvedAdvice
-		}
-		t.advise(advice)
+		t.linef("%s: %s, %s", r.ID, operator.StateOfRecord(r), operator.Next(r.Message.Summary))
+		t.advise(operator.AdviceForRecord(r))
 		if warning := operator.RetryWarning(r.ID); warning != "" {
 			t.row(warning)
 		}
 	} else {
 		t.linef("%s: %s", r.ID, operator.State(r.State))
+	}
+	for _, outcome := range operator.StepOutcomes(r) {
+		t.row(outcome)
 	}
 	if decision := operator.TickDecision(r); decision != "" {
 		t.row(decision)
@@ -188,7 +190,7 @@ func printRecord(t *printer, r failures.Record, place operator.Place) {
 	if place.Ahead != nil {
 		t.row(place.Ahead.AheadText())
 	}
-	for _, fact := range operator.Facts(r) {
+	for _, fact := range operator.Facts(r, maxAttempts) {
 		t.row("", fact.Name, fact.Value)
 	}
 	if m := r.Message; m != nil {
@@ -220,7 +222,7 @@ func printPast(t *printer, r failures.Record) {
 		t.section("Steps", "")
 	}
 	for _, s := range r.Steps {
-		t.row("", s.Name, s.State, s.Scope+" "+s.ScopeID, "call key "+s.CallKey, string(s.Result))
+		t.row("", s.Name, s.State, s.Scope+" "+s.ScopeID, "call key "+s.CallKey, cmp.Or(string(s.Result), operator.ShortError(s.Error, 200)))
 	}
 	if len(r.Actions) > 0 {
 		t.section("History", "")

@@ -15,7 +15,7 @@ import (
 
 const partialLabel = "matching entries only"
 
-var traceEntry = regexp.MustCompile(`(?m)^\+`)
+var traceEntry = regexp.MustCompile(`(?m)^(\+|in \d)`)
 
 // requireTrace requires that a trace has the given number of entries, and says whether it is partial.
 func (s *shell) requireTrace(t *testing.T, query string, entries int, isPartial bool) string {

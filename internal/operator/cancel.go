@@ -70,15 +70,16 @@ from `+pgtext.Table(schema, "outbox_scheduled")+` where id = $1::text order by n
 	return timers, pgrole.WithRemedy(err, schema, pgrole.Grants{"outbox_scheduled": "select"})
 }
 
-// The note of a cancellation has these terms, by which a search finds it.
-func eventTerm(id string) string { return fmt.Sprintf("scheduled event %q", id) }
-func keyTerm(key string) string  { return fmt.Sprintf("key %q", key) }
+// The note of a cancellation has these terms, by which a search finds it. They include their punctuation, because the
+// operator's reason may mention another ID or key.
+func eventTerm(id string) string { return fmt.Sprintf("scheduled event %q: ", id) }
+func keyTerm(key string) string  { return fmt.Sprintf("; key %q, destination ", key) }
 
 // cancellationNote describes the canceled events, because nothing else remains of them.
 func cancellationNote(id string, timers Timers, reason string) string {
-	note := eventTerm(id) + ": " + plaintext.Short(reason, 1000)
+	note := eventTerm(id) + plaintext.Short(reason, 1000)
 	for _, t := range timers.First {
-		note += fmt.Sprintf("; %s, destination %q, due %s", keyTerm(t.Key), t.Destination, Time(t.Due))
+		note += fmt.Sprintf("%s%q, due %s", keyTerm(t.Key), t.Destination, Time(t.Due))
 	}
 	return plaintext.Short(note, 4000)
 }

@@ -135,20 +135,20 @@ func (r *replicated) followNext() (ended bool) {
 }
 
 // addResultsInPlace is addResults for an operator who changes nothing else in the file.
-func (r *replicated) addResultsInPlace() {
-	file := filepath.Join(r.directory, "calls.json")
+func (o *operator) addResultsInPlace() {
+	file := filepath.Join(o.directory, "calls.json")
 	text, err := os.ReadFile(file)
-	require.NoError(r.t, err)
+	require.NoError(o.t, err)
 	var list struct{ Rows []map[string]any }
-	require.NoError(r.t, json.Unmarshal(text, &list))
+	require.NoError(o.t, json.Unmarshal(text, &list))
 	for _, row := range list.Rows {
-		if r.provider.has(row["id"].(string)) {
+		if o.provider.has(row["id"].(string)) {
 			row["result"] = "ch_1"
 		}
 	}
 	text, err = json.Marshal(list)
-	require.NoError(r.t, err)
-	require.NoError(r.t, os.WriteFile(file, text, 0o600))
+	require.NoError(o.t, err)
+	require.NoError(o.t, os.WriteFile(file, text, 0o600))
 }
 
 func (r *replicated) startBoth() {

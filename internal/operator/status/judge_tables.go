@@ -84,7 +84,7 @@ func (j *subscriberJudge) waitingEvents() {
 	f := Finding{
 		Code:       EventsWaiting,
 		Subscriber: j.Name,
-		Text:       j.items(j.Waiting.Count, "waits", "wait") + " in the outbox",
+		Text:       j.items(j.backlog().Count, "waits", "wait") + " in the outbox",
 		Advice:     "Check the broker or the receivers; `ackafter outbox` lists the topics.",
 	}
 	reader := j.Subscriber
@@ -101,7 +101,7 @@ func (j *subscriberJudge) waitingEvents() {
 	if j.timersWait && j.Running > 0 {
 		f.Advice = timersAdvice
 	}
-	j.status.addTableBacklog(f, j.Waiting, reader)
+	j.status.addTableBacklog(f, j.backlog(), reader)
 }
 
 // waitingWebhooks reports the backlog of a webhook source.

@@ -7,3 +7,6 @@ import "fmt"
 func ActionNote(scope, scopeID, step, outcome string) string {
 	return fmt.Sprintf("step %q of %q in scope %q: %s", step, scopeID, scope, outcome)
 }
+
+// NoEffect is the outcome in the note of a step that was resolved without a result.
+const NoEffect = "no effect"

@@ -30,6 +30,10 @@ const ErrorSQL = `nullif(regexp_replace(error, '(^|( [(]strict[)])?` + NoteSepar
 // in the error column, so those texts do not count as a failure.
 const OverdueOrFailed = `((busy_until < now()) is not false or ` + ErrorSQL + ` !~ '^compensation (due|sent with the key [^:]*)$')`
 
+// InProgress is the condition that a worker is making the call of an unfinished step. A repeated call keeps the error of
+// the one before, so only its mark shows it.
+const InProgress = `((released_until > now()) is true or (released_by is null and ` + OverdueOrFailed + ` is not true))`
+
 type sourceKey struct{}
 
 // WithSource marks ctx for a call of steps.Resolve.
