@@ -43,11 +43,11 @@ func (h *Handler) renderTrace(w http.ResponseWriter, r *http.Request, query stri
 // tone returns the CSS class for the outcome of a timeline entry or the state of a step.
 func tone(outcome string) string {
 	switch outcome {
-	case "committed", "received", "published", "processed", "done":
+	case "committed", "received", "published", "processed", "done", operator.StatePrepared, operator.StateNoCall:
 		return "processed"
 	case "set aside", "retrying", "outcome unknown", "started", "undoing", "paused", status.Held, status.HeldByStep:
 		return "set_aside"
-	case "failed", "refused", "mismatch", "dead letter":
+	case "failed", "refused", "mismatch", "dead letter", operator.StateGivenUp:
 		return "failed"
 	}
 	return ""

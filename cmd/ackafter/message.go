@@ -180,7 +180,7 @@ func printRecord(t *printer, r failures.Record, place operator.Place, maxAttempt
 	} else {
 		t.linef("%s: %s", r.ID, operator.State(r.State))
 	}
-	for _, outcome := range operator.StepOutcomes(r) {
+	for _, outcome := range operator.StepOutcomes(r, t.line) {
 		t.row(outcome)
 	}
 	if decision := operator.TickDecision(r); decision != "" {
@@ -222,7 +222,8 @@ func printPast(t *printer, r failures.Record) {
 		t.section("Steps", "")
 	}
 	for _, s := range r.Steps {
-		t.row("", s.Name, s.State, s.Scope+" "+s.ScopeID, "call key "+s.CallKey, cmp.Or(string(s.Result), operator.ShortError(s.Error, 200)))
+		v := operator.ViewOf(s)
+		t.row("", s.Name, v.State, s.Scope+" "+s.ScopeID, v.Key, cmp.Or(v.Value, operator.ShortError(v.Error, 200)))
 	}
 	if len(r.Actions) > 0 {
 		t.section("History", "")

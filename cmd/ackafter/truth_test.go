@@ -10,6 +10,8 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/operatortest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
+	"github.com/ackafter/ackafter/internal/handlertx/commandlink"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/internal/tables/timeline"
 	"github.com/ackafter/ackafter/steps"
 )
@@ -148,4 +150,63 @@ func TestListInAnotherEncodingOrWithAnAlteredRow(t *testing.T) {
 	require.Regexp(t, `(?s)match no open step.*: 1\..*row 1: step "charge" of "pay-l"`, s.run(0, resolve))
 	require.Regexp(t, `"unmatched_rows": \[\s*1`, s.run(0, resolve+" --json"))
 	require.Equal(t, 1, s.Int(t, "select count(*) from %s.steps where state = 'started'"))
+}
+
+// addPrepared stores a failed command of billing whose Prepare has committed an hour ago.
+func (s *shell) addPrepared(id, result string) {
+	s.SetAside("billing", operatortest.Payment(id, "250"), consumer.ReasonPermanent, "wrong API key")
+	s.MustExec(s.t, `with step as (
+	insert into %s.steps (scope, scope_id, step, state, call_key, result, input_hash, revision, started_at, finished_at, origin_name, origin_id, operation_id)
+	values ('billing', $1::text, $2, 'done', 'k-' || $1, $3, 'x', 1, now() - interval '1 h', now() - interval '1 h', 'billing', $1, $4) returning *)
+insert into %s.step_uses (scope, scope_id, step, call_key, state, committed) select scope, scope_id, step, call_key, 'done', false from step`,
+		id, steprow.PrepareStep, []byte(result), operationID)
+}
+
+func TestPreparedCommandHasAReservation(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.addPrepared("pay-1", `{"call":true,"value":{"Cents":250}}`)
+	for _, command := range []string{"message pay-1", "trace pay-1"} {
+		require.Regexp(t, `command.Prepare +prepared .*\{"Cents":250\}`, s.run(0, command))
+	}
+	s.requireOutput(2, "steps reset pay-1 --scope billing --step command.Prepare", "Prepare runs again")
+	s.stdin = "2500"
+	s.requireOutput(2, "failures edit pay-1 --file -", "stops with a mismatch")
+	s.MustExec(t, "update %s.failed_messages set error = $1", steprow.EditedAfterPrepareText)
+	s.requireOutput(0, "message pay-1", `--result '{"call":true,"value":VALUE}'`)
+
+	s.requireOutput(2, "failures discard pay-1 --note why", "your own tables have its reservation")
+	s.run(0, "failures discard pay-1 --note why --despite-steps")
+	for command, code := range map[string]int{"status": 3, "steps orphans": 0, "message pay-1": 0} {
+		output := s.run(code, command)
+		require.Contains(t, output, "reservation", command)
+		require.NotRegexp(t, "--undo|provider|external call", output, command)
+	}
+	s.follow(s.run(0, "message pay-1"), "steps resolve")
+	require.Zero(t, s.Int(t, "select count(*) from %s.steps where state = 'done'"))
+}
+
+func TestCommandThatNeededNoCallOrHasGivenUp(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.addPrepared("pay-1", `{"call":false,"value":"`+strings.Repeat("é", 1000)+`"}`)
+	s.addEarlierCall("mail-1")
+	s.MustExec(t, "delete from %s.failed_messages; delete from %s.step_uses")
+	s.MustExec(t, "update %s.steps set state = 'refused', error = $1, finished_at = now(), operation_id = $2 where scope_id = 'mail-1'",
+		steps.Refuse(commandlink.ErrGivenUp).Error()+": status 503"+steprow.MayHaveEffectNote, operationID)
+	for _, show := range []string{"message ", "trace "} {
+		require.Regexp(t, `command.Prepare +needed no call`, s.run(0, show+"pay-1"))
+		require.Regexp(t, `charge +given up .*status 503 \(a call may have had an effect\)`, s.run(0, show+"mail-1"))
+	}
+	s.run(0, "status")
+}
+
+func TestKeyLifetimeIsTheFirstRemedy(t *testing.T) {
+	s := newShell(t, pgtest.New)
+	s.addEarlierCall("pay-1")
+	s.MustExec(t, "update %s.steps set error = $1", "timeout"+steprow.SentKeyNote)
+	require.NotContains(t, s.run(3, "status")+s.run(0, "steps"), "KeyLifetime")
+	require.NotContains(t, s.run(0, "steps"), steprow.SentKeyNote)
+	s.MustExec(t, "update %s.failed_messages set error = $1", steprow.LifetimeText+": "+steprow.UncertainText)
+	for _, output := range []string{s.run(3, "status"), s.run(0, "message pay-1")} {
+		require.Regexp(t, `steps.KeyLifetime.*Otherwise.*Settle`, output)
+	}
 }

@@ -892,7 +892,14 @@ select scope,
     substr(result, 1, 1000),
     coalesce(
         left(
-            nullif(regexp_replace(error, '(^|( [(]strict[)])?; )result entered by an operator$', ''), ''),
+            nullif(
+                regexp_replace(
+                    replace(error, ' (a request had the key)', ''),
+                    '(^|( [(]strict[)])?; )result entered by an operator$',
+                    ''
+                ),
+                ''
+            ),
             1000
         ),
         ''

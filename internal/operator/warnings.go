@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,11 +27,11 @@ func Total(counts []failures.Count, err error) (int64, error) {
 }
 
 // StepsRisk is why a change needs a confirmation after a [StepsWarning].
-const StepsRisk = "an edit can book an amount that was not charged, and a discard can leave a charge unbooked"
+const StepsRisk = "an edit can book an amount that was not charged, and a discard can leave a charge unbooked, or a reservation in place"
 
 // StepsWarning returns the warning that an operator must confirm before the messages of f are discarded or edited, or "".
 func StepsWarning(ctx context.Context, store *failures.Store, f failures.Filter) string {
-	const consequence = " completed or unfinished steps, such as a charge. Discarding or editing a message does not undo them."
+	const consequence = " completed or unfinished steps, such as a charge or a reservation. Discarding or editing a message does not undo them."
 	f.StepsInEffect = true
 	switch n, err := Total(store.Count(ctx, f)); {
 	case err != nil:
@@ -38,7 +39,8 @@ func StepsWarning(ctx context.Context, store *failures.Store, f failures.Filter)
 	case n == 0:
 		return ""
 	case len(f.Messages) == 1:
-		return "Warning: this message has" + consequence
+		record, _ := store.Lookup(ctx, f.Messages[0].Subscriber, f.Messages[0].ID) // after an error, the general warning applies
+		return cmp.Or(preparedWarning(record), "Warning: this message has"+consequence)
 	case n == 1:
 		return "Warning: 1 of these messages has" + consequence
 	default:

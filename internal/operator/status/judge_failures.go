@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/retry/inboxlink"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
@@ -176,6 +177,9 @@ func (j *subscriberJudge) requiresAction(blocked, advice string) {
 	switch {
 	case s.hasUnsettled:
 		text += "; at least one has stopped at an external call, so money may have moved"
+		if s.lacksLifetime {
+			advice = steprow.LifetimeAdvice + " Otherwise, " + advice
+		}
 		advice += " Settle such a step before you retry its message, which shows the command."
 	case s.hasSettled:
 		text += "; at least one has stopped at a step that is now resolved"

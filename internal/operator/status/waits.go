@@ -40,7 +40,8 @@ var unsettledSQL = `with stopped as materialized (select name, oldest.* from unn
 select subscriber, exists (select from stopped m where m.name = subscriber and (
 	select count(*) = 0 or bool_or(finished_at is null and state::text in ('started', 'undoing'))
 		or strpos(m.error, '` + steprow.UncertainText + `') = 0 and not bool_or(finished_at > m.last_failed_at)
-	from (` + steprow.OfMessage("m.name", "m.message_id") + `) steps) is not false)
+	from (` + steprow.OfMessage("m.name", "m.message_id") + `) steps) is not false),
+	exists (select from stopped m where m.name = subscriber and strpos(m.error, '` + steprow.LifetimeText + `') > 0)
 from (select distinct name from stopped) names (subscriber)`
 
 func (r *reader) unsettled(ctx context.Context) {
@@ -49,12 +50,13 @@ func (r *reader) unsettled(ctx context.Context) {
 		return
 	}
 	var name string
-	var unsettled bool
+	var unsettled, lacksLifetime bool
 	args := []any{names, min(1000, share(3000, len(names), 100))}
-	r.each(ctx, unsettledSQL, args, []any{&name, &unsettled}, func() {
+	r.each(ctx, unsettledSQL, args, []any{&name, &unsettled, &lacksLifetime}, func() {
 		s := &r.subscriber(name).SetAside
 		s.hasUnsettled = unsettled
 		s.hasSettled = !unsettled
+		s.lacksLifetime = lacksLifetime
 	})
 }
 
@@ -163,8 +165,10 @@ func (r *reader) unfinished(ctx context.Context) {
 		"%s an unknown outcome, the oldest for %s", "List them with `ackafter steps`.")
 
 	orphansSQL := `select r.finished_at ` + steprow.SQL{Catalog: r.catalog}.Unused() + ` and r.finished_at <= now() - $2::interval`
-	count(Orphans, "steps", orphansSQL, "external call has", "external calls have",
+	count(Orphans, "steps", orphansSQL+` and r.step <> '`+steprow.PrepareStep+`'`, "external call has", "external calls have",
 		"%s taken effect without committed work, the oldest %s ago", "List them with `ackafter steps orphans`.")
+	count(Orphans, "steps", orphansSQL+` and r.step = '`+steprow.PrepareStep+`'`, "command has", "commands have",
+		"%s not finished, although Prepare has committed a reservation or other changes, the oldest %s ago", "List them with `ackafter steps orphans`.")
 
 	count(RequestsPending, "requests", pendingRequestsSQL, "request was", "requests were",
 		"%s accepted with 202 and not finished, the oldest %s ago", "List them with `ackafter requests`.")

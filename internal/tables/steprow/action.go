@@ -10,3 +10,7 @@ func ActionNote(scope, scopeID, step, outcome string) string {
 
 // NoEffect is the outcome in the note of a step that was resolved without a result.
 const NoEffect = "no effect"
+
+// LifetimeAdvice is the first remedy for a message whose error has [LifetimeText].
+const LifetimeAdvice = "If the provider keeps idempotency keys for more than an hour, as Stripe does for 24 hours, " +
+	"first pass steps.KeyLifetime to the step, deploy, and retry."

@@ -23,8 +23,11 @@ const (
 	StrictNote    = " (strict)"
 )
 
-// ErrorSQL is the expression for the error column without its notes.
-const ErrorSQL = `nullif(regexp_replace(error, '(^|( [(]strict[)])?` + NoteSeparator + `)` + EnteredNote + `$', ''), '')`
+// ErrorSQL is the expression for the error column without the notes that only workers need.
+const ErrorSQL = `nullif(regexp_replace(replace(error, '` + SentKeyNote + `', ''), '(^|( [(]strict[)])?` + NoteSeparator + `)` + EnteredNote + `$', ''), '')`
+
+// EnteredNoteSQL is the expression for [EnteredNote] if the error column ends with it, and null otherwise.
+const EnteredNoteSQL = `substring(error from '` + EnteredNote + `$')`
 
 // OverdueOrFailed is the condition that an unfinished step is not simply running. A compensation records its progress
 // in the error column, so those texts do not count as a failure.

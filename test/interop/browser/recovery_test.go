@@ -112,7 +112,7 @@ func finishRecovery(t *testing.T, b terminal) {
 
 	b.MustExec(t, "delete from %s.failed_messages") // as the retry does
 	b.stopAtStep("pay-8", "an order without timers")
-	b.MustExec(t, "update %s.failed_messages set last_failed_at = now() - interval '1 h'")
+	b.MustExec(t, "update %s.failed_messages set failed_at = now() - interval '1 h', last_failed_at = now() - interval '1 h'")
 	b.open(b.home + "/overview?refresh=off")
 	require.Contains(t, b.paste(b.printed("restored --done")), "run again")
 }

@@ -22,14 +22,18 @@ import (
 )
 
 // runApp runs an app on the tab's schema until the test ends.
-func (b *tab) runApp(register func(*ackafter.App)) *ackafter.App {
-	app, err := ackafter.Open(b.t.Context(), ackafter.Config{
+func (b *tab) runApp(register func(*ackafter.App), options ...func(*ackafter.Config)) *ackafter.App {
+	cfg := ackafter.Config{
 		DatabaseURL:        pgtest.URL(b.t),
 		Schema:             b.Schema,
 		Keep:               30 * 24 * time.Hour,
 		Logger:             slog.New(slog.DiscardHandler),
 		SkipSignalHandling: true,
-	})
+	}
+	for _, configure := range options {
+		configure(&cfg)
+	}
+	app, err := ackafter.Open(b.t.Context(), cfg)
 	require.NoError(b.t, err)
 	b.t.Cleanup(func() { app.Close() })
 	register(app)
