@@ -80,6 +80,7 @@ func TestMigrationWaitsOnceBehindTransactionsThatOverlap(t *testing.T) {
 	require.Equal(t, 1, b.number("select count(*) from "+quote(b.schema, "features")+" where name = 'note'"))
 }
 
+// Guarantee: D13.
 func TestMigrationWaitsOnlyBrieflyBehindABackup(t *testing.T) {
 	b := newBusyTable(t)
 	b.use("failed_messages")
