@@ -19,7 +19,7 @@ import (
 
 // Four charges succeed but time out, and staff close three of their orders before the retry, which sets those commands
 // aside. The operator settles one as its message says, and discards the others, whose charges become orphans. The operator
-// follows "Orphans" in docs/payments.md, in the order of its list. Each command has the ID of its order.
+// follows "Orphans" in docs/operating.md, in the order of its list. Each command has the ID of its order.
 func testOrphans(t *testing.T, cli string) {
 	t.Parallel()
 	c := checkout{&operator{shop: newShop(t, pgtest.URL(t)), cli: cli, directory: t.TempDir()}}
@@ -29,10 +29,10 @@ func testOrphans(t *testing.T, cli string) {
 	const stopped = "ackafter.failed_messages where next_attempt_at is null and error like '%would commit without%'"
 	c.await(2, stopped)
 
-	booked := strings.ReplaceAll(shellBlocks(sectionOf(t, "payments.md", "An uncertain step"))[0], "billing", "orders")
+	booked := shellBlocks(sectionOf(t, "operating.md", "An uncertain step"))[0]
 	refunded := regexp.MustCompile(`--result .*`).ReplaceAllString(booked, "--no-effect")
 	resolve := func(command, id string) { c.run(strings.ReplaceAll(command, "pay-1042", id)) }
-	for _, item := range regexp.MustCompile(`(?m)^\d\. (\w+)`).FindAllStringSubmatch(sectionOf(t, "payments.md", "Orphans"), -1) {
+	for _, item := range regexp.MustCompile(`(?m)^\d\. (\w+)`).FindAllStringSubmatch(sectionOf(t, "operating.md", "Orphans"), -1) {
 		switch item[1] {
 		case "First":
 			for _, id := range c.listed("ackafter steps") {
