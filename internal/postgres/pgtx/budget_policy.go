@@ -24,6 +24,9 @@ package pgtx
 //
 //     A pool of ten is extended by six slots. The consumer takes five of the pool, five of the extension, and
 //     three more of the pool. That leaves one in the extension for the publisher, and one in the pool for the route.
+//
+//  5. If the server's limit has cut the extension short, a backlog would keep the main pool full. While the program's own
+//     queries use that pool, busy consumers therefore take only half of it; see Budget.LeaveHalf.
 
 // MaxReserved is the largest number of slots that a Budget keeps free for idle parts. That many
 // parts can hang before the others have to wait for them.
@@ -44,6 +47,8 @@ func (b *Budget) sourceFor(kind Kind, held int) *source {
 		return &b.extension.slots
 	case kind == Publisher:
 		return b.mainOrFallback(held)
+	case kind == Consumer && held > 0 && b.crowdsOutQueries():
+		return b.lastResort(kind, held, hasFallback)
 	case kind == Route && b.lacksConnection():
 		return nil
 	}
@@ -153,6 +158,18 @@ func (b *Budget) usable(s *source) int {
 		return 0
 	}
 	return s.free()
+}
+
+// LeaveHalf makes busy consumers leave half of the main pool to the program's own queries, while there are any.
+func (b *Budget) LeaveHalf() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.leavesHalf = true
+}
+
+// crowdsOutQueries reports whether rule 5 denies a busy consumer another slot of the main pool.
+func (b *Budget) crowdsOutQueries() bool {
+	return b.leavesHalf && b.main.usedBy[Consumer] >= b.half() && int(b.main.pool.Stat().AcquiredConns()) > b.main.used
 }
 
 // halfBusy reports whether the rest of the main pool should be left to the program's own queries.

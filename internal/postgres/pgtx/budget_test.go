@@ -56,6 +56,26 @@ func TestBudgetKeepsSlotsForIdleParts(t *testing.T) {
 	}
 }
 
+func TestBusyConsumerLeavesHalfWhileTheProgramQueries(t *testing.T) {
+	t.Parallel()
+	pool := newPool(t, 10, nil)
+	budget := pgtx.BudgetOf(pool)
+	budget.Expect(pgtx.Consumer, 2)
+	budget.LeaveHalf()
+	busy := pgtx.Part{Kind: pgtx.Consumer, Name: "busy"}
+	own, err := pool.Acquire(t.Context())
+	require.NoError(t, err)
+	defer own.Release()
+	for range 5 {
+		take(t, budget, busy)
+	}
+	requireRefused(t, budget, busy)
+	take(t, budget, pgtx.Part{Kind: pgtx.Consumer, Name: "idle"})
+
+	own.Release()
+	take(t, budget, busy)
+}
+
 func TestFreeSlotGoesToThePartThatHoldsTheFewest(t *testing.T) {
 	t.Parallel()
 	budget := pgtx.BudgetOf(newPool(t, 3, nil))
