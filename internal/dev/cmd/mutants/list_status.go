@@ -56,7 +56,7 @@ var statusMutants = []mutant{
 	{"cli: a full database counts as unreachable", "cmd/ackafter/invocation.go",
 		"case pgerr.Is(err, pgerr.TooManyConnections):", "case pgerr.Is(err):", "./cmd/ackafter", "TestWithoutAFreeConnection"},
 	{"cli: check ignores a queue without a single active consumer", "cmd/ackafter/internal/doctor/checker_rabbitmq.go",
-		"argument == true {", "argument == true || true {", "./cmd/ackafter/internal/doctor", "TestRabbitMQ$"},
+		"argument != true {", "argument != true && false {", "./cmd/ackafter/internal/doctor", "TestRabbitMQ$"},
 	{"cli: retire ends a pause", "workers/workers.go",
 		"`delete from {schema}.workers using given", "`delete from {schema}.pauses using given", "./cmd/ackafter", "TestRetireKeepsAPause"},
 	{"cli: canceling an unknown event succeeds", "internal/operator/cancel.go",
