@@ -155,8 +155,13 @@ func (b Bulk) Select(ctx context.Context, c Counted, f failures.Filter) (failure
 	case n == 0 || b.Verb == Restore:
 		return f, n, nil
 	}
+	return b.withoutFailedSince(ctx, c, f)
+}
+
+// withoutFailedSince is Select for messages that no digest identifies.
+func (b Bulk) withoutFailedSince(ctx context.Context, c Counted, f failures.Filter) (failures.Filter, int64, error) {
 	f.LastFailedBefore = c.At
-	n, err = b.total(ctx, f)
+	n, err := b.total(ctx, f)
 	if err == nil && n == 0 {
 		err = fmt.Errorf("%w: all that match have failed since", ErrNotCounted)
 	}
