@@ -120,6 +120,7 @@ func (r *replicated) followNext() (ended bool) {
 			r.startBoth()
 		}
 	case strings.HasPrefix(next, "wait"), strings.Contains(next, "scheduled events and delayed retries wait until it"):
+	case strings.HasPrefix(next, "resolve the uncertain steps") && !r.hasBothPayments():
 	case strings.HasPrefix(next, "resolve the uncertain steps"):
 		require.Len(r.t, commands, 2)
 		r.run(commands[0][1])
@@ -132,6 +133,13 @@ func (r *replicated) followNext() (ended bool) {
 		require.FailNow(r.t, "the operator does not know what to do", next)
 	}
 	return false
+}
+
+// hasBothPayments reports whether the rewind has set the lost payment aside. The status names the first payment before that,
+// and this operator waits, to resolve both from one list.
+func (r *replicated) hasBothPayments() bool {
+	stopped := r.texts("select message_id from ackafter.failed_messages where next_attempt_at is null and message_id like 'settle%'")
+	return len(stopped) == 2 && strings.Contains(r.run("ackafter steps --resolvable --json"), "settle lost")
 }
 
 // addResultsInPlace is addResults for an operator who changes nothing else in the file.
