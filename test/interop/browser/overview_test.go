@@ -41,7 +41,7 @@ func jobsTable(t *testing.T, b *tab) {
 	b.SetAside("billing", &consumer.Message{ID: failedTick, Topic: "invoices", Key: []byte("invoices")}, consumer.ReasonPermanent, "no exchange rate")
 	b.open(b.home + "/overview")
 	b.requireText("#findings", "job invoices")
-	assert.Regexp(t, `invoices\s+warning\s+billing\s+\d+d ago\s+1\s+in 5h\s+2\s+<b>recount</b>\s+stopped\s+\S+\s+unknown\s+0\s+not running\s+0`, b.MustElement("#jobs").MustText())
+	assert.Regexp(t, `invoices\s+warning\s+billing\s+\d+d ago\s+1 \(failing\)\s+in 5h\s+2\s+<b>recount</b>\s+stopped\s+\S+\s+unknown\s+0\s+not running\s+0`, b.MustElement("#jobs").MustText())
 	b.requireText(`#jobs [title="2025-01-13 06:00:00 UTC"]`, "ago")
 	for _, width := range []int{390, 1024, 1280} {
 		b.MustSetViewport(width, 720, 1, false)
