@@ -2,10 +2,6 @@ package docs
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/json"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,8 +14,9 @@ import (
 	"github.com/ackafter/ackafter/command"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/consumer/consumertest"
+	"github.com/ackafter/ackafter/internal/dev/testutil/exampletest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	"github.com/ackafter/ackafter/outbox"
+	"github.com/ackafter/ackafter/migrations"
 )
 
 type invoice struct{ Tenant, Day string }
@@ -64,56 +61,39 @@ func TestJobHandlerAsInTheManual(t *testing.T) {
 	})
 }
 
-// registerInvoices adds a nightly job, whose commands each schedule a reminder.
-func registerInvoices(app *ackafter.App) {
-	app.Every(ackafter.Periodic{
-		Name: "invoices", Consumer: "billing-jobs", Interval: 24 * time.Hour, CatchUp: 7 * 24 * time.Hour, Handler: consumer.JSON(startInvoices),
-	})
-	app.Handle(invoicing,
-		bill.Handle(func(ctx context.Context, tx pgx.Tx, i invoice) error {
-			return remind.WithID(i.Tenant+"-"+i.Day).At(time.Now().Add(72*time.Hour)).Send(ctx, tx, i)
-		}),
-		remind.Handle(func(ctx context.Context, tx pgx.Tx, i invoice) error {
-			_, err := tx.Exec(ctx, `insert into reminders values ($1, $2)`, i.Tenant, i.Day)
-			return err
-		}))
+func billTenant(ctx context.Context, tx pgx.Tx, i invoice) error {
+	return remind.At(time.Now().Add(72*time.Hour)).Send(ctx, tx, i)
+}
+
+func remindTenant(ctx context.Context, tx pgx.Tx, i invoice) error {
+	_, err := tx.Exec(ctx, `insert into reminders values ($1, $2)`, i.Tenant, i.Day)
+	return err
 }
 
 func TestTickAndTimerAsInTheManual(t *testing.T) {
 	t.Parallel()
-	schema := "test_" + strings.ToLower(rand.Text())
-	app, err := ackafter.Open(t.Context(), ackafter.Config{
-		DatabaseURL: pgtest.URL(t), Keep: 30 * 24 * time.Hour, Schema: schema, SkipSignalHandling: true,
-		ConfigurePool: func(c *pgxpool.Config) { c.ConnConfig.RuntimeParams["search_path"] = schema },
-	})
+	ctx := t.Context()
+	pool, err := pgxpool.New(ctx, exampletest.Database(t, pgtest.URL(t)))
 	require.NoError(t, err)
-	t.Cleanup(app.Close)
-	t.Cleanup(func() { _, _ = app.Pool().Exec(context.Background(), "drop schema "+schema+" cascade") })
-	_, err = app.Pool().Exec(t.Context(), `create table reminders (tenant text, day text);
+	t.Cleanup(pool.Close)
+	require.NoError(t, migrations.Apply(ctx, pool, migrations.Config{}))
+	tx, err := pool.Begin(ctx)
+	require.NoError(t, err)
+	defer func() { assert.NoError(t, tx.Rollback(ctx)) }()
+	_, err = tx.Exec(ctx, `create table reminders (tenant text, day text);
 		create table tenants as select 'acme' as id, timestamptz '2020-01-01' as created_at`)
 	require.NoError(t, err)
 
-	registerInvoices(app) // as in your main function, with the real calendar
-	var running sync.WaitGroup
-	running.Go(func() { assert.NoError(t, app.Run(t.Context())) })
-	t.Cleanup(running.Wait)
+	handler := invoicing.Handler(nil, bill.Handle(billTenant), remind.Handle(remindTenant)) // for a Call or Notify, pass a steps.Store
+	tick := consumertest.JSON(ackafter.Tick{At: time.Date(2027, 1, 13, 6, 0, 0, 0, time.UTC)})[0]
+	require.NoError(t, consumertest.Work(ctx, t, tx, consumer.JSON(startInvoices), tick))
+	require.NoError(t, consumertest.WorkQueue(ctx, t, tx, invoicing, handler)) // runs bill
 
-	ctx, writer := t.Context(), outbox.Writer{Schema: schema}
-	body, err := json.Marshal(ackafter.Tick{At: time.Date(2026, 1, 13, 6, 0, 0, 0, time.UTC)})
+	_, err = tx.Exec(ctx, `update ackafter.outbox_scheduled set not_before = now()`) // three days later
 	require.NoError(t, err)
-	require.NoError(t, pgx.BeginFunc(ctx, app.Pool(), func(tx pgx.Tx) error {
-		return writer.Write(ctx, tx, outbox.Event{Destination: "billing-jobs", Topic: "invoices", Key: "invoices", Body: body})
-	}))
-	consumertest.Inbox{DB: app.Pool(), Schema: schema, Subscriber: "invoicing"}.RequireProcessed(t, "invoice-acme-2026-01-13")
-
-	require.NoError(t, pgx.BeginFunc(ctx, app.Pool(), func(tx pgx.Tx) error {
-		found, err := writer.Reschedule(ctx, tx, "remind-acme-2026-01-13", time.Time{}) // due at once
-		assert.True(t, found, "the invoice has a timer")
-		return err
-	}))
-	consumertest.Inbox{DB: app.Pool(), Schema: schema, Subscriber: "invoicing"}.RequireProcessed(t, "remind-acme-2026-01-13")
+	require.NoError(t, consumertest.WorkQueue(ctx, t, tx, invoicing, handler)) // runs remind
 
 	var reminded []string
-	require.NoError(t, app.Pool().QueryRow(ctx, `select array_agg(tenant || ' ' || day) from reminders`).Scan(&reminded))
-	require.Equal(t, []string{"acme 2026-01-13"}, reminded)
+	require.NoError(t, tx.QueryRow(ctx, `select array_agg(tenant || ' ' || day) from reminders`).Scan(&reminded))
+	require.Equal(t, []string{"acme 2027-01-13"}, reminded)
 }
