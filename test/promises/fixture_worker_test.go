@@ -32,7 +32,6 @@ var services = map[string]func(*ackafter.App, settings) error{
 	"deadLetters": deadLetters,
 	"invoicing":   invoicing,
 	"ordering":    ordering,
-	"paying":      paying,
 	"payouts":     payouts,
 	"publishing":  publishing,
 	"refunding":   refunding,
