@@ -51,6 +51,10 @@ func TestQueueOfCommandsInChromium(t *testing.T) {
 		{"each outcome of a command is shown", commandOutcomes},
 		{"an edit is explained, can be undone, and escapes a discard", editedCommand},
 		{"a step that holds a timer is named", timerHeldByStep},
+		{"a recovery has one number of uncertain steps", oneNumberOfSteps},
+		{"a list resolves steps outside a recovery", listOutsideARecovery},
+		{"a timeline shows an entered result without its marker", enteredResult},
+		{"a cancellation is listed only under its key", cancellationOfAKey},
 		{"a job with failed ticks is failing", failingJob},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(t, newQueue(terminal{newTab(t, page), cli, t.TempDir()})) })
@@ -110,6 +114,12 @@ func (q *queue) book(_ context.Context, _ pgx.Tx, o order, _ string) error {
 func (q *queue) send(c command.Command[order], name string) {
 	send := func(tx pgx.Tx) error { return c.Send(q.t.Context(), tx, order{name, 100}) }
 	require.NoError(q.t, pgx.BeginFunc(q.t.Context(), q.Pool, send))
+}
+
+// text returns the only value that a query selects.
+func (q *queue) text(query string) (value string) {
+	require.NoError(q.t, q.QueryRow(q.t.Context(), q.SQL(query)).Scan(&value))
+	return value
 }
 
 // openCommand shows the page of the command with this key.
@@ -243,6 +253,67 @@ func timerHeldByStep(t *testing.T, q *queue) {
 		q.requireNoText("main", "Add workers")
 	}
 	q.screenshot("command-held", "light")
+}
+
+// failPayouts sends a payout for each name, and waits until all of them need an operator. Their calls are an hour old.
+func (q *queue) failPayouts(names ...string) {
+	for _, name := range names {
+		q.send(q.payout, name)
+	}
+	q.await("the uncertain payouts", "%s.failed_messages where next_attempt_at is null", len(names))
+	q.MustExec(q.t, "update %s.steps set started_at = started_at - interval '1 h', busy_until = busy_until - interval '1 h'")
+}
+
+func oneNumberOfSteps(t *testing.T, q *queue) {
+	q.failPayouts("order-7", "order-8", "without-timer")
+	for _, name := range []string{"order-7", "order-8"} {
+		q.send(q.expire.At(time.Now().Add(time.Hour)), name)
+	}
+	q.ackafter("restored --yes")
+	poll.Until(t, "the next heartbeat", func() bool {
+		q.open(q.home + "/overview?refresh=off")
+		return !strings.Contains(q.MustElement("main").MustText(), "start the workers")
+	})
+	q.requireText("main", "uncertain steps (3)")
+	q.screenshot("command-recovery", "light")
+	q.paste(q.printed("steps --json"))
+	require.Equal(t, 3, strings.Count(q.paste("cat *.json*"), `"call_key"`))
+	require.Contains(t, q.paste(q.printed("steps resolve")), "Steps resolved: 3.")
+}
+
+func listOutsideARecovery(t *testing.T, q *queue) {
+	q.failPayouts("order-7", "order-8")
+	q.open(q.home + "/requests")
+	require.Len(t, q.MustElements("#uncertain details"), 2)
+	q.ackafter("steps --json > steps.json")
+	require.Contains(t, q.ackafter("steps resolve --file steps.json --no-effect --yes"), "Steps resolved: 2.")
+	q.open(q.home + "/requests")
+	require.Empty(t, q.MustElements("#uncertain details"))
+}
+
+func enteredResult(t *testing.T, q *queue) {
+	q.failPayouts("order-7")
+	id := q.text("select message_id from %s.failed_messages")
+	q.ackafter("steps resolve --scope orders --step payout --result '{}' " + id)
+	require.Contains(t, q.text("select error from %s.steps"), "(strict)")
+	q.open(q.home + "/trace?q=order-7")
+	q.requireText(".timeline", "entered by an operator")
+	q.requireNoText("main", "strict")
+	q.screenshot("command-entered", "light")
+}
+
+func cancellationOfAKey(t *testing.T, q *queue) {
+	q.send(q.expire.At(time.Now().Add(time.Hour)), "order-7")
+	q.send(q.charge, "order-8")
+	q.await("the charge", "%s.steps where step = 'charge-card' and state = 'done'", 1)
+	id := q.text("select id from %s.outbox_scheduled")
+	q.ackafter(`outbox cancel --note 'replaced by key "order-8"' ` + id)
+	q.open(q.home + "/trace?q=order-7")
+	q.requireText("main", "replaced by key")
+	q.screenshot("command-canceled", "light")
+	q.open(q.home + "/trace?q=order-8")
+	q.requireText(".timeline", "charge-card")
+	q.requireNoText("main", "replaced by key")
 }
 
 func failingJob(t *testing.T, q *queue) {
