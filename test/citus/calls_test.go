@@ -78,6 +78,10 @@ where shardid = get_shard_id_for_distribution_column('%s.orders', '0') limit 1`)
 		queue := &command.Queue{Name: "orders"}
 		queue.Writer.Schema = f.Schema
 		charge := queue.Command("charge", func(order string) string { return order })
+		reserve := func(ctx context.Context, tx pgx.Tx, order *string) (bool, error) {
+			reserved, err := tx.Exec(ctx, f.SQL(`update %s.orders set status = 'charging' where id = $1 and status = 'open'`), *order)
+			return reserved.RowsAffected() > 0, err
+		}
 		book := func(ctx context.Context, tx pgx.Tx, order, _ string) error {
 			if err := inbox.ExecOne(ctx, tx, f.SQL(`update %s.orders set status = 'paid' where id = $1`), order); err != nil {
 				return err
@@ -87,17 +91,13 @@ where shardid = get_shard_id_for_distribution_column('%s.orders', '0') limit 1`)
 		for range 2 {
 			app, err := ackafter.Open(ctx, ackafter.Config{DatabaseURL: os.Getenv("CITUS_URL"), Schema: f.Schema, Keep: time.Hour, Logger: quiet})
 			require.NoError(t, err)
-			app.Handle(queue, charge.Call(command.Call[string, string]{Do: provider.charge, Book: book, Options: []steps.Option{steps.KeyLifetime(time.Hour)}}))
+			app.Handle(queue, charge.Call(command.Call[string, string]{
+				Prepare: reserve, Do: provider.charge, Book: book, Options: []steps.Option{steps.KeyLifetime(time.Hour)},
+			}))
 			running.Go(func() { assert.NoError(t, app.Run(ctx)) })
 		}
 		click := func(order string) error {
-			return pgx.BeginFunc(ctx, f.Pool, func(tx pgx.Tx) error {
-				reserved, err := tx.Exec(ctx, f.SQL(`update %s.orders set status = 'charging' where id = $1 and status = 'open'`), order)
-				if err != nil || reserved.RowsAffected() == 0 {
-					return err
-				}
-				return charge.Send(ctx, tx, order)
-			})
+			return pgx.BeginFunc(ctx, f.Pool, func(tx pgx.Tx) error { return charge.Send(ctx, tx, order) })
 		}
 		clickAll := func(round int) {
 			for i := range perFault {
