@@ -16,9 +16,9 @@ func TestSlowCommandsShareStatementsAndKeepWorkersBusy(t *testing.T) {
 		workers, keys int
 		statements    float64 // for each command
 	}{
-		"ten workers": {workers: 10, keys: 200, statements: 23},
-		"two workers": {workers: 2, keys: 200, statements: 35},
-		"busy keys":   {workers: 10, keys: 10, statements: 18},
+		"ten workers": {workers: 10, keys: 200, statements: 16},
+		"two workers": {workers: 2, keys: 200, statements: 27},
+		"busy keys":   {workers: 10, keys: 10, statements: 15},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(s *simulation) {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/brokers"
@@ -132,13 +133,13 @@ func (r *relay) settleDetached(ctx context.Context, q queue, c *call) {
 
 func (r *relay) storeDetached(ctx context.Context, group []settlement) {
 	first := group[0].entries[0].ID
-	err := r.relocateAndCommit(ctx, group)
+	err := r.commitDetached(ctx, group)
 	if err != nil && ctx.Err() == nil {
 		r.cfg.Logger.Warn("outbox: cannot store the results of slow calls, so their events will be sent again", "first", first, "error", err)
 	}
 }
 
-func (r *relay) relocateAndCommit(ctx context.Context, group []settlement) (err error) {
+func (r *relay) commitDetached(ctx context.Context, group []settlement) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.DatabaseTimeout)
 	defer cancel()
 	// This may wait for a batch whose publisher needs the pool's last connection.
@@ -148,7 +149,34 @@ func (r *relay) relocateAndCommit(ctx context.Context, group []settlement) (err 
 	}
 	defer slot.Release()
 	defer func() { pgtx.Release(conn, err) }()
+	// The timeline and the check of row-level security must know which rows are still there.
+	if group[0].scope() == noLocks && !r.cfg.Timeline && !r.store.features().rowSecurity {
+		return r.removePublished(ctx, conn, group)
+	}
+	return r.relocateAndCommit(ctx, conn, group)
+}
 
+// removePublished stores a group of the scope noLocks in one round trip.
+func (r *relay) removePublished(ctx context.Context, conn *pgxpool.Conn, group []settlement) error {
+	var rows publishedRows
+	for _, s := range group {
+		rows.add(s)
+	}
+	var foundAll bool
+	b := r.store.begin()
+	rows.queueRemoval(b, r.store).Exec(func(tag pgconn.CommandTag) error {
+		foundAll = tag.RowsAffected() == int64(len(rows.entries))
+		return nil
+	})
+	err := r.commit(ctx, conn, b, rows.entries)
+	for _, e := range rows.entries {
+		e.removed.Store(err == nil && foundAll) // otherwise the shard reads them again
+	}
+	return err
+}
+
+// relocateAndCommit finds the rows of a group again, and then settles those as a batch does.
+func (r *relay) relocateAndCommit(ctx context.Context, conn *pgxpool.Conn, group []settlement) error {
 	// The calls of one batch share their statements.
 	callIDs := map[queue][]int64{}
 	entries := map[queue][]*entry{}
@@ -170,7 +198,7 @@ func (r *relay) relocateAndCommit(ctx context.Context, group []settlement) (err 
 		q.settle(&results, found, nil)
 		all = append(all, found...)
 	}
-	err = r.commit(ctx, conn, &results, all)
+	err := r.commit(ctx, conn, &results, all)
 	for _, e := range all {
 		e.removed.Store(err == nil && e.settled())
 	}

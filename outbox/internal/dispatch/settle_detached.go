@@ -4,6 +4,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
@@ -22,6 +24,41 @@ type settlement struct {
 	callID  int64    // identifies the call's lease, which is deleted in the same transaction
 	entries []*entry // the call's events, each with its result
 	mayWait bool     // no worker is about to need the events that follow
+}
+
+func (s settlement) scope() lockScope { return s.queue.lockScope(s.entries) }
+
+// publishedRows has the parameters of removePublishedSQL.
+type publishedRows struct {
+	entries []*entry // the confirmed ones
+
+	shards      []int16 // of each entry, like seqs, ids and epochs
+	seqs        []int64
+	ids, epochs []string
+
+	callShards []int16 // of each call
+	callIDs    []int64
+}
+
+// add adds a settlement of the scope noLocks, which only a shard has.
+func (p *publishedRows) add(s settlement) {
+	from := s.queue.(*shardQueue).from
+	p.callShards = append(p.callShards, int16(from.shard))
+	p.callIDs = append(p.callIDs, s.callID)
+	for _, e := range s.entries {
+		if e.state != confirmed {
+			continue
+		}
+		p.entries = append(p.entries, e)
+		p.shards = append(p.shards, int16(from.shard))
+		p.seqs = append(p.seqs, e.seq)
+		p.ids = append(p.ids, e.ID)
+		p.epochs = append(p.epochs, from.epoch)
+	}
+}
+
+func (p *publishedRows) queueRemoval(b *pgx.Batch, s *store) *pgx.QueuedQuery {
+	return b.Queue(s.sql.removePublished, s.destination, s.owner, p.callShards, p.callIDs, p.shards, p.seqs, p.ids, p.epochs)
 }
 
 // A lockScope names the lock for which storing a settlement may have to wait. It is the number of a
@@ -53,7 +90,7 @@ type settlementGroup struct {
 // join adds s to the open group of its scope, and returns when that group has been stored. The
 // goroutine that opens a group waits for its turn, and then calls store once for all members.
 func (g *settlementGroups) join(s settlement, store func([]settlement)) {
-	scope := s.queue.lockScope(s.entries)
+	scope := s.scope()
 	group, isFirst := g.add(scope, s)
 	if !s.mayWait || scope != noLocks {
 		syncutil.Signal(group.urgent)

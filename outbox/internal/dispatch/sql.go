@@ -16,8 +16,9 @@ type statements struct {
 	settings, lastAllocated, writers, poll string
 
 	// In sql_shard.go.
-	lock, awaitLock, reread, obstacles, locate, remove string
-	read, list                                         [scanKinds]string
+	lock, awaitLock, reread, obstacles string
+	locate, remove, removePublished    string
+	read, list                         [scanKinds]string
 
 	// In sql_failed.go.
 	blocked, setAside, setAsideUnrecorded, unblock, sweep        string
@@ -40,12 +41,13 @@ func newStatements(c Config) statements {
 		writers:       fill(writersSQL),
 		poll:          fill(pollSQL),
 
-		lock:      fill(lockSQL),
-		awaitLock: fill(awaitLockSQL),
-		reread:    fill(rereadSQL),
-		obstacles: fill(obstaclesSQL),
-		locate:    fill(locateSQL),
-		remove:    fill(removeSQL),
+		lock:            fill(lockSQL),
+		awaitLock:       fill(awaitLockSQL),
+		reread:          fill(rereadSQL),
+		obstacles:       fill(obstaclesSQL),
+		locate:          fill(locateSQL),
+		remove:          fill(removeSQL),
+		removePublished: fill(removePublishedSQL),
 
 		blocked:            fill(blockedSQL),
 		setAside:           fill(setAsideSQL),

@@ -46,6 +46,23 @@ func TestSlowCallLocatesOnlyTheRowThatItRead(t *testing.T) {
 	require.Empty(t, locate(seq, "before a failover"))
 }
 
+func TestSlowCallsRemoveOnlyTheirOwnRows(t *testing.T) {
+	db, sql := statementsOn(t)
+	db.MustExec(t, `insert into %s.outbox (shard, destination, id, aggregatetype, type)
+		values (0, '', 'sent', 't', ''), (1, '', 'sent too', 't', ''), (0, '', 'replaced', 't', ''),
+			(0, '', 'before a failover', 't', ''), (0, 'other', 'elsewhere', 't', ''), (0, '', 'sent', 't', '')`)
+	db.MustExec(t, `insert into %s.outbox_leases (destination, shard, owner, call, lanes, expires_at)
+		select destination, shard, owner, call, '{}', now()
+		from (values ('', 0, 'own', 1), ('', 1, 'own', 2), ('', 0, 'own', 3), ('', 0, 'other', 1), ('other', 0, 'own', 1))
+			lease (destination, shard, owner, call)`)
+	epoch := queryText(t, db, placeholders(Config{Pool: db.Pool, Schema: db.Schema}.withDefaults()).Replace(`select `+epochSQL))
+	db.MustExec(t, sql.removePublished, "", "own", []int{0, 1}, []int{1, 2}, []int{0, 1, 0, 0, 0}, []int{1, 2, 3, 4, 5},
+		[]string{"sent", "sent too", "another", "before a failover", "elsewhere"}, []string{epoch, epoch, epoch, "earlier", epoch})
+	require.Equal(t, "3 4 5 6", queryText(t, db, `select string_agg(seq::text, ' ' order by seq) from %s.outbox`))
+	require.Equal(t, "/other/1 /own/3 other/own/1", queryText(t, db,
+		`select string_agg(concat_ws('/', destination, owner, call), ' ' order by destination, owner) from %s.outbox_leases`))
+}
+
 func TestRetryRemovesOnlyTheRowsThatItRead(t *testing.T) {
 	db, sql := statementsOn(t)
 	db.MustExec(t, `insert into %s.processed_messages (subscriber_id, message_id) values ('own', 'a'), ('own', 'b'), ('other', 'a')`)

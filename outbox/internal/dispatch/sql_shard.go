@@ -116,13 +116,25 @@ const rereadSQL = `select event.* from unnest($3::int8[]) with ordinality held (
 		from {outbox} where shard = $1::int2 and destination = $2::text and seq = held.seq limit 1) event
 where current_setting('ackafter.shard_locked')::bool order by n`
 
-// locateSQL finds the rows of events again, when a slow publish has outlasted the transaction that read
-// them. It returns each ctid, or an empty string if the row is gone or the epoch has changed. It compares
-// the ID, because a failover or a repair of the sequence can give the same seq to another event.
+// isSentRow finds the row of the event "sent" again, when a slow publish has outlasted the transaction that read it. It
+// compares the ID, because a failover or a repair of the sequence can give the same seq to another event.
+const isSentRow = `seq = sent.seq and id = sent.id`
+
+// locateSQL returns the ctid of each event, or an empty string if the row is gone or the epoch has changed.
 // Parameters: shard, destination, seqs, IDs, epoch.
 const locateSQL = `select coalesce((select ctid::text from {outbox}
-	where shard = $1::int2 and destination = $2::text and seq = sent.seq and id = sent.id and (select ` + epochSQL + ` = $5::text)), '')
+	where shard = $1::int2 and destination = $2::text and ` + isSentRow + ` and (select ` + epochSQL + ` = $5::text)), '')
 from unnest($3::int8[], $4::text[]) with ordinality sent (seq, id, n) order by n`
+
+// removePublishedSQL does the work of locateSQL, removeLeasesSQL and removeSQL for the calls of all shards. Parameters:
+// destination, owner, the shards and IDs of the calls, and the shards, seqs, IDs and epochs of the events.
+const removePublishedSQL = `with unleased as (delete from {leases} where ctid = any (array(select (select ctid from {leases}
+		where shard = ended.shard and destination = $1::text and owner = $2::text and call = ended.call)
+	from unnest($3::int2[], $4::int8[]) ended (shard, call))))
+delete from {outbox} where ctid = any (array(select (select ctid from {outbox}
+		where shard = sent.shard and destination = $1::text and ` + isSentRow + `)
+	from unnest($5::int2[], $6::int8[], $7::text[], $8::text[]) sent (shard, seq, id, epoch)
+	where sent.epoch = (select ` + epochSQL + `))) and {skip flush}`
 
 // removeSQL deletes a batch by ctid. A range of seq would include late commits, and with a list of seqs
 // the planner may scan the whole shard. The bound on seq protects a new row that reuses a ctid, and

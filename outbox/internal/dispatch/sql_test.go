@@ -29,6 +29,7 @@ func TestPlansUseTheIntendedIndexes(t *testing.T) {
 		"one topic":     {sql.read[oneTopic], "outbox_topic"},
 		"reread":        {sql.reread, "outbox_pkey"},
 		"locate":        {sql.locate, "outbox_pkey"},
+		"published":     {sql.removePublished, "outbox_leases_pkey outbox_pkey"},
 		"remove":        {sql.remove, ""},
 		"renew leases":  {sql.renewLeases, "outbox_leases_pkey"},
 		"due of others": {sql.dueOfOthers, "failed_messages_due failed_messages_lane"},

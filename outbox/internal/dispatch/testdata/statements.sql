@@ -896,6 +896,44 @@ where ctid = any (
     )
 );
 
+prepare remove_published as
+with unleased as (
+    delete from "ackafter"."outbox_leases"
+    where ctid = any (
+        array(
+            select (
+                select ctid
+                from "ackafter"."outbox_leases"
+                where shard = ended.shard
+                    and destination = $1::text
+                    and owner = $2::text
+                    and call = ended.call
+            )
+            from unnest($3::int2[], $4::int8[]) ended (shard, call)
+        )
+    )
+)
+delete from "ackafter"."outbox"
+where ctid = any (
+    array(
+        select (
+            select ctid
+            from "ackafter"."outbox"
+            where shard = sent.shard and destination = $1::text and seq = sent.seq and id = sent.id
+        )
+        from unnest($5::int2[], $6::int8[], $7::text[], $8::text[]) sent (shard, seq, id, epoch)
+        where sent.epoch = (
+            select concat_ws(
+                ' ',
+                extract(epoch from pg_postmaster_start_time()),
+                pg_relation_filenode(E'"ackafter"."outbox"'::regclass),
+                pg_relation_filenode(E'"ackafter"."outbox_seq_seq"'::regclass)
+            )
+        )
+    )
+)
+    and true;
+
 prepare remove_unrecorded as
 delete from "ackafter"."failed_messages"
 where ctid = $2::text::tid and subscriber_id || '' = $1::text;
