@@ -11,16 +11,20 @@ const featuresSQL = `row_security_active({outbox oid}) or row_security_active({f
 	(select count(*) = 2 from pg_index where indexrelid in (to_regclass({outbox index}), to_regclass({failed index})) and indisvalid)`
 
 // leasedSQL returns the lanes that other dispatchers are publishing. Parameters: shard, destination, owner.
-const leasedSQL = `select array(select unnest(lanes) from {leases}
-	where shard = $1::int2 and destination = $2::text and owner <> $3::text and expires_at > now())`
+// Two ranges of the primary key replace "<>", which would fetch the row of each own call.
+const leasedSQL = `select array(` + leasedLanes + `owner < $3::text
+	union all ` + leasedLanes + `owner > $3::text)`
+
+const leasedLanes = `select unnest(lanes) from {leases} where shard = $1::int2 and destination = $2::text and expires_at > now() and `
 
 // leasedShardsSQL is a column of pollSQL. It lists the shards that have no more rows than other dispatchers have leased, and so
-// none for this one. It counts only a few leases, which bounds its cost and can only leave a shard out.
+// none for this one. It reads only a few leases, which bounds its cost and can only leave a shard out.
 const leasedShardsSQL = `array(select (n - 1)::int2 from unnest(oldest.seqs) with ordinality first (floor, n)
 	where (select (select true from {outbox} where shard = (n - 1)::int2 and destination = $1::text and seq >= floor
 			order by seq limit 1 offset events) is null
-		from (select sum(cardinality(lanes)) as events from (select lanes from {leases} where floor < {none}
-			and destination = $1::text and shard = (n - 1)::int2 and owner <> $5::text and expires_at > now() limit 8) few) leased
+		from (select sum(cardinality(lanes)) as events from (select lanes, owner, expires_at from {leases}
+				where floor < {none} and destination = $1::text and shard = (n - 1)::int2 limit 8) few
+			where owner <> $5::text and expires_at > now()) leased
 		where events > 0))`
 
 // addLeasesSQL leases the lanes of detached calls. Parameters: shard, destination, owner, and parallel

@@ -30,6 +30,7 @@ func TestPlansUseTheIntendedIndexes(t *testing.T) {
 		"reread":        {sql.reread, "outbox_pkey"},
 		"locate":        {sql.locate, "outbox_pkey"},
 		"published":     {sql.removePublished, "outbox_leases_pkey outbox_pkey"},
+		"leased":        {sql.leased, "outbox_leases_pkey"},
 		"remove":        {sql.remove, ""},
 		"renew leases":  {sql.renewLeases, "outbox_leases_pkey"},
 		"due of others": {sql.dueOfOthers, "failed_messages_due failed_messages_lane"},
@@ -48,6 +49,25 @@ func TestPlansUseTheIntendedIndexes(t *testing.T) {
 		require.Equal(t, c.indexes, strings.Join(slices.Compact(used), " "), "%s:\n%s", name, plan)
 		require.NotContains(t, plan, "Join Filter", "%s compares each row with each element of an array", name)
 	}
+}
+
+func TestOwnLeasesCostFewReads(t *testing.T) {
+	db, sql := statementsOn(t)
+	db.MustExec(t, `insert into %s.outbox (shard, id, aggregatetype, type) values (0, 'e', 't', '')`)
+	db.MustExec(t, `insert into %s.outbox_leases (destination, shard, owner, call, lanes, expires_at)
+		select '', 0, owner, call, array[call], now() + '1 hour' from generate_series(1, 1000) call,
+			lateral (select case call when 1 then 'earlier' when 2 then 'upper' else 'own' end) lease (owner)`)
+	var lanes []int64
+	var fetched int
+	var b pgx.Batch
+	b.Queue(plannerSQL)
+	b.Queue(sql.leased, 0, "", "own").QueryRow(func(r pgx.Row) error { return r.Scan(&lanes) })
+	b.Queue(sql.poll, "", "outbox", make([]int64, shards), make([]int64, shards), "own")
+	b.Queue(db.SQL(`select pg_stat_get_xact_tuples_fetched('%s.outbox_leases_pkey'::regclass)`)).
+		QueryRow(func(r pgx.Row) error { return r.Scan(&fetched) })
+	require.NoError(t, db.SendBatch(t.Context(), &b).Close())
+	require.ElementsMatch(t, []int64{1, 2}, lanes)
+	require.Less(t, fetched, 20)
 }
 
 // A machine can die between the two round trips of a batch, while it holds the lock of a shard.

@@ -410,7 +410,11 @@ prepare leased as
 select array(
     select unnest(lanes)
     from "ackafter"."outbox_leases"
-    where shard = $1::int2 and destination = $2::text and owner <> $3::text and expires_at > now()
+    where shard = $1::int2 and destination = $2::text and expires_at > now() and owner < $3::text
+    union all
+    select unnest(lanes)
+    from "ackafter"."outbox_leases"
+    where shard = $1::int2 and destination = $2::text and expires_at > now() and owner > $3::text
 );
 
 prepare list_in_order as
@@ -689,15 +693,12 @@ select concat_ws(
             from (
                 select sum(cardinality(lanes)) as events
                 from (
-                    select lanes
+                    select lanes, owner, expires_at
                     from "ackafter"."outbox_leases"
-                    where floor < 9223372036854775807
-                        and destination = $1::text
-                        and shard = (n - 1)::int2
-                        and owner <> $5::text
-                        and expires_at > now()
+                    where floor < 9223372036854775807 and destination = $1::text and shard = (n - 1)::int2
                     limit 8
                 ) few
+                where owner <> $5::text and expires_at > now()
             ) leased
             where events > 0
         )
