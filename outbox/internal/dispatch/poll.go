@@ -2,14 +2,16 @@ package dispatch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgrole"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/postgres/wakeup"
+	"github.com/ackafter/ackafter/internal/util/sharedpoll"
 )
 
 type pollMode int
@@ -26,8 +28,7 @@ const (
 type pollRequest struct {
 	mode       pollMode
 	unreadFrom []int64 // for each shard, the lowest sequence value of pendingWork.unread
-	// idle, if not nil, lets a quickPoll share its round trip with other dispatchers.
-	idle *wakeup.Subscription
+	shared     bool    // a quickPoll may share its round trip with other dispatchers
 }
 
 // pendingWork is what a poll has found.
@@ -59,11 +60,11 @@ func (s *store) poll(ctx context.Context, w *lowWatermark, request pollRequest) 
 	add := func(b *pgx.Batch) {
 		b.Queue(s.sql.poll, args...).QueryRow(func(r pgx.Row) error { return r.Scan(columns...) })
 	}
-	send := func(adds ...wakeup.AddFunc) error { return s.queryIndexed(ctx, adds) }
+	send := func(adds ...addFunc) error { return s.queryIndexed(ctx, adds) }
 	var err error
 	switch {
-	case request.mode == quickPoll && request.idle != nil:
-		err = request.idle.IdlePoll(s.pool, add, send)
+	case request.mode == quickPoll && request.shared:
+		err = sendShared(ctx, s.pool, add, send)
 	case request.mode == quickPoll:
 		err = send(add)
 	default:
@@ -89,9 +90,24 @@ func (s *store) poll(ctx context.Context, w *lowWatermark, request pollRequest) 
 	return work, nil
 }
 
+// addFunc queues the statements of a poll. Their callbacks may run in another goroutine, and more than once.
+type addFunc func(*pgx.Batch)
+
+// sendShared runs the statements of add, which must only read, together with those of the other dispatchers that poll pool now.
+func sendShared(ctx context.Context, pool *pgxpool.Pool, add addFunc, send func(...addFunc) error) error {
+	sendAll := func(adds []addFunc) ([]struct{}, error) { return make([]struct{}, len(adds)), send(adds...) }
+	_, withOthers, err := sharedpoll.Send(context.WithoutCancel(ctx), pool, add, sendAll) // the callbacks must have ended
+	_, isRejected := errors.AsType[*pgconn.PgError](err)
+	mayBeAnothers := isRejected || errors.Is(err, context.Canceled)
+	if mayBeAnothers && withOthers {
+		return send(add)
+	}
+	return err
+}
+
 // queryIndexed runs the statements of adds after plannerSQL. The server can then keep their plan, which costs
 // several times as much as a poll itself.
-func (s *store) queryIndexed(ctx context.Context, adds []wakeup.AddFunc) error {
+func (s *store) queryIndexed(ctx context.Context, adds []addFunc) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	err := pgtx.WithConn(ctx, s.pool, func(conn *pgxpool.Conn) error {

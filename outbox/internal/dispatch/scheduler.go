@@ -9,6 +9,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/sequence"
 	"github.com/ackafter/ackafter/internal/postgres/wakeup"
 	"github.com/ackafter/ackafter/internal/util/logsample"
+	"github.com/ackafter/ackafter/internal/util/sharedpoll"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
@@ -32,6 +33,7 @@ type scheduler struct {
 	demand    <-chan struct{} // a local consumer may take more events; nil for other publishers
 
 	ownWrites *wakeup.Subscription
+	idlePolls *sharedpoll.Clock
 
 	watermark lowWatermark
 	monitors  []*sequence.Monitor
@@ -110,6 +112,7 @@ func (s *scheduler) resetReaders() {
 }
 
 func (s *scheduler) run(ctx context.Context, stop <-chan struct{}) {
+	s.idlePolls = sharedpoll.Join(ctx, "events")
 	written := s.ownWrites.Written
 	var accumulated <-chan time.Time
 	for !syncutil.Closed(stop) {
@@ -159,14 +162,16 @@ func (s *scheduler) untilNextPoll() time.Duration {
 		interval = s.cfg.Poll // keep polling, or busy shards would starve the others
 	}
 	next := s.lastPoll.Add(interval)
-	if s.isIdle() {
-		next = s.ownWrites.NextIdlePoll(s.lastPoll, s.cfg.Poll)
+	if s.sharesPolls() {
+		next = s.idlePolls.Next(s.lastPoll, s.cfg.Poll)
 	}
 	return max(time.Until(next), time.Until(s.pollBackoff.until))
 }
 
-// isIdle reports whether the polls have slowed down to Config.Poll.
-func (s *scheduler) isIdle() bool { return s.interval == s.cfg.Poll && s.pollBackoff.failures == 0 }
+// sharesPolls reports whether the polls have slowed down to Config.Poll, and the app has other dispatchers.
+func (s *scheduler) sharesPolls() bool {
+	return s.interval == s.cfg.Poll && s.pollBackoff.failures == 0 && s.idlePolls.IsShared()
+}
 
 func (s *scheduler) poll(ctx context.Context) {
 	err := s.findWork(ctx)
@@ -238,10 +243,7 @@ func (s *scheduler) query(ctx context.Context, request pollRequest) (pendingWork
 
 // nextRequest chooses the cheapest poll that suffices.
 func (s *scheduler) nextRequest() pollRequest {
-	request := pollRequest{mode: quickPoll, unreadFrom: s.unreadFrom()}
-	if s.isIdle() {
-		request.idle = s.ownWrites
-	}
+	request := pollRequest{mode: quickPoll, unreadFrom: s.unreadFrom(), shared: s.sharesPolls()}
 	w := &s.watermark
 	unstable := w.lastAllocated - w.stableSeq
 	pollElapsed := time.Since(s.lastFullPoll) >= s.cfg.Poll

@@ -1,4 +1,4 @@
-package wakeup_test
+package dispatch
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/postgres/wakeup"
+	"github.com/ackafter/ackafter/internal/util/sharedpoll"
 )
 
 func TestOnlyAnOutageFailsEveryPollOfAGroup(t *testing.T) {
@@ -28,7 +28,7 @@ func TestOnlyAnOutageFailsEveryPollOfAGroup(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				var sends atomic.Int64
-				send := func(adds ...wakeup.AddFunc) error {
+				send := func(adds ...addFunc) error {
 					sends.Add(1)
 					var b pgx.Batch
 					for _, add := range adds {
@@ -41,16 +41,12 @@ func TestOnlyAnOutageFailsEveryPollOfAGroup(t *testing.T) {
 					}
 					return nil
 				}
-				ctx := wakeup.WithHub(t.Context(), new(wakeup.Hub))
+				ctx := sharedpoll.Enable(t.Context())
 				statements := []string{"faulty", "healthy", "healthy"}
-				var subscriptions []*wakeup.Subscription
-				for _, sql := range statements {
-					subscriptions = append(subscriptions, wakeup.Subscribe(ctx, sql))
-				}
 				errs := make([]error, len(statements))
 				var polling sync.WaitGroup
 				for i, sql := range statements {
-					polling.Go(func() { errs[i] = subscriptions[i].IdlePoll(nil, func(b *pgx.Batch) { b.Queue(sql) }, send) })
+					polling.Go(func() { errs[i] = sendShared(ctx, nil, func(b *pgx.Batch) { b.Queue(sql) }, send) })
 				}
 				polling.Wait()
 				require.Equal(t, []error{test.err, test.ofOthers, test.ofOthers}, errs)
