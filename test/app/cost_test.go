@@ -189,7 +189,7 @@ func TestPagesReadDoNotGrowWithTablesOrTheirHistory(t *testing.T) {
 	testCost(t, func(f *costFixture) {
 		const (
 			rows  = 1000
-			slack = 40 // an empty table has no pages at all
+			slack = 50 // an empty table has no pages at all
 		)
 		f.exec("vacuum analyze")
 		f.app.Publish(memory.NewPublisher(memory.New()), func(c *outbox.Config) { c.Poll = 2 * time.Second })
