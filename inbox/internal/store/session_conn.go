@@ -60,7 +60,9 @@ func (s *session) addResetEncoding(p *pipeline.Pipeline) {
 	}
 }
 
-func (s *session) inUTF8() bool { return s.pg().ParameterStatus("client_encoding") == "UTF8" }
+func (s *session) inUTF8() bool { return isUTF8(s.pg()) }
+
+func isUTF8(conn *pgconn.PgConn) bool { return conn.ParameterStatus("client_encoding") == "UTF8" }
 
 // resetSettings restores the role and encoding within the open transaction.
 func (s *session) resetSettings(ctx context.Context) error {

@@ -16,6 +16,8 @@ type Traffic struct {
 	// Parses counts the statements of the extended protocol that the server had to parse, and so to plan.
 	// A tracer cannot see them all.
 	Parses atomic.Int64
+	// RoundTrips counts the writes, after each of which pgx waits for the server.
+	RoundTrips atomic.Int64
 }
 
 // Watch makes a pool report to t. It turns TLS off.
@@ -36,6 +38,7 @@ func (t *Traffic) Watch(c *pgxpool.Config) {
 func (t *Traffic) Reset() {
 	t.Statements.Store(0)
 	t.Parses.Store(0)
+	t.RoundTrips.Store(0)
 }
 
 type watchedConn struct {
@@ -47,6 +50,7 @@ type watchedConn struct {
 // startup message, which begins with a zero.
 func (c watchedConn) Write(p []byte) (int, error) {
 	const header = 5
+	c.traffic.RoundTrips.Add(1)
 	for rest := p; len(rest) >= header && rest[0] != 0; {
 		switch rest[0] {
 		case 'E', 'Q':
