@@ -3,16 +3,36 @@ package jsontype
 import (
 	"bytes"
 	"encoding/json"
-	"regexp"
+	"strings"
 )
 
-// longInteger matches the integers in JSON that a float64 may not hold exactly.
-var longInteger = regexp.MustCompile(`(?:^|[\s:,\[])-?(\d{16,})`)
+// exactDigits is the length up to which a float64 holds every integer exactly.
+const exactDigits = 15
+
+// longIntegers returns the digits of the integers in JSON that a float64 may not hold exactly. It also returns those that
+// look like one within a string. A regular expression would take several times as long as decoding the JSON.
+func longIntegers(encoded []byte) (found []string) {
+	for start := 0; start < len(encoded); {
+		end := start
+		for end < len(encoded) && '0' <= encoded[end] && encoded[end] <= '9' {
+			end++
+		}
+		if end-start > exactDigits && mayPrecedeValue(bytes.TrimSuffix(encoded[:start], []byte("-"))) {
+			found = append(found, string(encoded[start:end]))
+		}
+		start = end + 1
+	}
+	return found
+}
+
+func mayPrecedeValue(text []byte) bool {
+	return len(text) == 0 || strings.IndexByte(" \t\n\f\r:,[", text[len(text)-1]) >= 0
+}
 
 // RoundedInteger returns an integer, such as a charge's ID, that decoding into an interface has
 // rounded. It returns "" if there is none, or if the values cannot be compared.
 func RoundedInteger[T any](encoded []byte, decoded *T) string {
-	if !longInteger.Match(encoded) {
+	if len(longIntegers(encoded)) == 0 {
 		return ""
 	}
 	exact, err := Reencode[T](encoded)
@@ -23,10 +43,10 @@ func RoundedInteger[T any](encoded []byte, decoded *T) string {
 	if err != nil {
 		return ""
 	}
-	got := longInteger.FindAllSubmatch(actual, -1)
-	for i, want := range longInteger.FindAllSubmatch(exact, -1) {
-		if i >= len(got) || !bytes.Equal(got[i][1], want[1]) {
-			return string(want[1])
+	got := longIntegers(actual)
+	for i, want := range longIntegers(exact) {
+		if i >= len(got) || got[i] != want {
+			return want
 		}
 	}
 	return ""
