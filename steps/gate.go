@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/operation"
 )
 
@@ -20,7 +21,7 @@ type gates struct {
 }
 
 type gateID struct {
-	step rowID
+	step steprow.StepID
 	kind operation.Kind
 }
 

@@ -3,6 +3,7 @@ package steps
 import (
 	"strconv"
 
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/internal/tracing/origin"
 )
 
@@ -14,7 +15,7 @@ const (
 )
 
 // firstKey depends only on id, so a step keeps its key even if its row is lost in a failover.
-func firstKey(id rowID) string { return origin.DeriveID(id.scope, id.scopeID, id.step) }
+func firstKey(id steprow.StepID) string { return origin.DeriveID(id.Scope, id.ScopeID, id.Name) }
 
 // derivedKey returns a key of the same UUID version as key.
 func derivedKey(key, label string) string {

@@ -31,7 +31,7 @@ func TestStoredErrorsKeepTheirMeaning(t *testing.T) {
 func FuzzErrorColumn(f *testing.F) {
 	f.Add("", false)
 	f.Add(sentPrefix+"x", true)
-	f.Add(dueWithKeyPrefix+firstKey(rowID{}), false)
+	f.Add(dueWithKeyPrefix+firstKey(steprow.StepID{}), false)
 	f.Fuzz(func(t *testing.T, text string, strict bool) {
 		saved := row{lastError: parseLastError(text + "."), result: []byte("1"), source: steprow.Entered} // the dot ends any lookalike of a note
 		if strict {

@@ -4,26 +4,26 @@ import (
 	"context"
 	"errors"
 
-	"github.com/ackafter/ackafter/internal/tracing/origin"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // keyedFunc is a call, compensation or lookup that returns its result as JSON.
 type keyedFunc = func(ctx context.Context, key string) ([]byte, error)
 
 // traceEntry tells a test kit that Do or Undo has begun.
-func (s *step) traceEntry(kind origin.StepKind) {
+func (s *step) traceEntry(kind steptrace.Kind) {
 	if s.tracer != nil {
 		s.tracer.Enter(s.describe(kind, ""))
 	}
 }
 
 // traced lets a test kit observe f. Outside the kits, it returns f itself.
-func (s *step) traced(kind origin.StepKind, f keyedFunc) keyedFunc {
+func (s *step) traced(kind steptrace.Kind, f keyedFunc) keyedFunc {
 	if s.tracer == nil {
 		return f
 	}
 	return func(ctx context.Context, key string) (result []byte, err error) {
-		injected := s.tracer.Run(ctx, s.describe(kind, key), func(ctx context.Context) origin.StepOutcome {
+		injected := s.tracer.Run(ctx, s.describe(kind, key), func(ctx context.Context) steptrace.Outcome {
 			result, err = f(ctx, key)
 			return outcomeOf(err)
 		})
@@ -34,10 +34,9 @@ func (s *step) traced(kind origin.StepKind, f keyedFunc) keyedFunc {
 	}
 }
 
-func (s *step) describe(kind origin.StepKind, key string) origin.StepFunc {
-	id := origin.StepID{Scope: s.id.scope, ScopeID: s.id.scopeID, Name: s.id.step}
-	return origin.StepFunc{
-		StepID:          id,
+func (s *step) describe(kind steptrace.Kind, key string) steptrace.Func {
+	return steptrace.Func{
+		StepID:          s.id,
 		Kind:            kind,
 		Key:             key,
 		WithoutKeys:     s.keyLifetime <= 0,
@@ -48,14 +47,14 @@ func (s *step) describe(kind origin.StepKind, key string) origin.StepFunc {
 	}
 }
 
-func outcomeOf(err error) origin.StepOutcome {
+func outcomeOf(err error) steptrace.Outcome {
 	switch {
 	case err == nil:
-		return origin.StepSucceeded
+		return steptrace.Succeeded
 	case errors.Is(err, ErrRefused):
-		return origin.StepRefused
+		return steptrace.Refused
 	case nothingSent(err):
-		return origin.StepNotSent
+		return steptrace.NotSent
 	}
-	return origin.StepUnknown
+	return steptrace.Unknown
 }

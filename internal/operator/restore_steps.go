@@ -11,10 +11,8 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 	"github.com/ackafter/ackafter/internal/retry/failedrow"
+	"github.com/ackafter/ackafter/internal/tables/steprow"
 )
-
-// StepID identifies a step.
-type StepID struct{ Scope, ID, Step string }
 
 // messagesOfStepSQL leaves out the messages whose retry is risky, or that only wait for their turn.
 const messagesOfStepSQL = `select distinct subscriber_id, message_id from {schema}.steps r,
@@ -25,9 +23,9 @@ const messagesOfStepSQL = `select distinct subscriber_id, message_id from {schem
 where (r.scope, r.scope_id, r.step) = ($1::text, $2::text, $3::text) order by 1, 2`
 
 // MessagesOfStep returns the messages that use a step, and are set aside because their handler has failed.
-func MessagesOfStep(ctx context.Context, pool *pgxpool.Pool, schema string, id StepID) (all []failures.Match, err error) {
+func MessagesOfStep(ctx context.Context, pool *pgxpool.Pool, schema string, id steprow.StepID) (all []failures.Match, err error) {
 	err = pgtx.ReadOnly(ctx, pool, func(tx pgx.Tx) error {
-		rows, _ := tx.Query(ctx, pgtext.InSchema(schema, messagesOfStepSQL), id.Scope, id.ID, id.Step)
+		rows, _ := tx.Query(ctx, pgtext.InSchema(schema, messagesOfStepSQL), id.Scope, id.ScopeID, id.Name)
 		var m failures.Match
 		_, err := pgx.ForEachRow(rows, []any{&m.Subscriber, &m.ID}, func() error {
 			all = append(all, m)

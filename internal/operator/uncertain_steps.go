@@ -81,13 +81,13 @@ func (r *Report) describeCalls(ctx context.Context, pool *pgxpool.Pool, schema s
 	if errors.As(err, new(status.UnreadableError)) || errors.Is(err, migrations.ErrOutdated) {
 		return nil
 	}
-	byID := map[StepID]status.OpenCall{}
+	byID := map[steprow.StepID]status.OpenCall{}
 	for _, c := range calls {
-		byID[StepID{c.Scope, c.ID, c.Step}] = c
+		byID[steprow.StepID{Scope: c.Scope, ScopeID: c.ID, Name: c.Step}] = c
 	}
 	next, resolvable := slices.Index(r.Columns, "next"), slices.Index(r.Columns, "resolvable")
 	for i, s := range r.OpenSteps {
-		c, isOpen := byID[StepID{s.Scope, s.ScopeID, s.Name}]
+		c, isOpen := byID[steprow.StepID{Scope: s.Scope, ScopeID: s.ScopeID, Name: s.Name}]
 		r.Rows[i][resolvable] = isOpen && c.Resolvable()
 		if isOpen {
 			r.Rows[i][next] = c.Next()

@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/ackafter/ackafter/internal/tracing/origin"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // StepTracer returns the tracer for a steps.Store.
-func (tr *Tracer) StepTracer() origin.StepTracer { return tr.Run.Provider }
+func (tr *Tracer) StepTracer() steptrace.Tracer { return tr.Run.Provider }
 
 // StepLogger returns the logger for a steps.Store. It records warnings, and passes them on to next.
 func (tr *Tracer) StepLogger(next *slog.Logger) *slog.Logger {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/sandbox"
 	"github.com/ackafter/ackafter/internal/sandbox/provider"
-	"github.com/ackafter/ackafter/internal/tracing/origin"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // repeatedName reports an attempt that asks again for a finished step. Package steps cannot reject that if the
@@ -13,8 +13,8 @@ import (
 func repeatedName(r sandbox.Record) (found []Finding) {
 	for _, s := range r.Steps.Where(func(s provider.Step) bool { return hasEffect(s) || isRefusal(s) }) {
 		later := r.Steps[s.Number:].Where(func(l provider.Step) bool { return l.StepID == s.StepID && l.Attempt == s.Attempt })
-		asksAgain := later.Has(func(l provider.Step) bool { return l.Kind == origin.StepDo && !l.ReuseOutcome })
-		startsOver := later.Has(func(l provider.Step) bool { return l.Kind == origin.StepCall || isUndo(l) })
+		asksAgain := later.Has(func(l provider.Step) bool { return l.Kind == steptrace.Do && !l.ReuseOutcome })
+		startsOver := later.Has(func(l provider.Step) bool { return l.Kind == steptrace.Call || isUndo(l) })
 		if asksAgain && !startsOver {
 			found = append(found, Finding{
 				Problem: fmt.Sprintf("the name of %s is used twice for %s, so the second steps.Do made no call.", s, s.Attempt.Work),
@@ -29,8 +29,8 @@ func repeatedName(r sandbox.Record) (found []Finding) {
 // laterUndo reports the compensation of another message's step. Package steps cannot reject that if Undo lacks the
 // handler's context.
 func laterUndo(r sandbox.Record) (found []Finding) {
-	for _, s := range r.Steps.Where(func(s provider.Step) bool { return s.Kind == origin.StepCompensation }) {
-		asked := r.Steps.Where(func(do provider.Step) bool { return do.Kind == origin.StepDo && do.StepID == s.StepID })
+	for _, s := range r.Steps.Where(func(s provider.Step) bool { return s.Kind == steptrace.Compensation }) {
+		asked := r.Steps.Where(func(do provider.Step) bool { return do.Kind == steptrace.Do && do.StepID == s.StepID })
 		isOwn := asked.Has(func(do provider.Step) bool { return do.Attempt.Work == s.Attempt.Work })
 		if len(asked) == 0 || isOwn || s.HasLookup || s.WithinRetention {
 			continue

@@ -4,7 +4,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/ackafter/ackafter/internal/tracing/origin"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // Outage makes the requests of steps and compensations fail, as its plan says. Each attempt gets at most one planned
@@ -53,10 +53,10 @@ func NewOutage(first, second List[Call], timeout time.Duration, failures []Failu
 
 // skipsLookup reports whether the lookup f must find nothing without being run. That result is right, because a failed
 // request never reaches the mock. With Strict, f first runs once and fails, which tests how it reports an error.
-func (o *Outage) skipsLookup(f origin.StepFunc, earlier List[Call]) bool {
+func (o *Outage) skipsLookup(f steptrace.Func, earlier List[Call]) bool {
 	failed := earlier.Where(Call.Failed)
 	if o.strict {
-		return failed.Has(func(c Call) bool { return c.Step.StepFunc == f })
+		return failed.Has(func(c Call) bool { return c.Step.Func == f })
 	}
 	return len(failed) > 0
 }
@@ -99,7 +99,7 @@ func (o *Outage) decide(c Call, earlier List[Call]) Failure {
 
 	var failure Failure
 	switch {
-	case len(inRun) > 0 && c.Step.Kind == origin.StepLookup:
+	case len(inRun) > 0 && c.Step.Kind == steptrace.Lookup:
 		failure = inRun[len(inRun)-1].Failure
 	case len(inRun) > 0 && !o.knowsRoute(c):
 		failure = Failure{err: io.ErrUnexpectedEOF}

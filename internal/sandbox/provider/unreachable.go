@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/ackafter/ackafter/internal/tracing/origin"
+	"github.com/ackafter/ackafter/internal/tracing/steptrace"
 )
 
 // Unreachable fails the steps that an [Outage] cannot reach, because they send no request through Env.HTTP, as with a
@@ -20,10 +20,10 @@ type Unreachable struct {
 // function is the call or the compensation of the steps with one name.
 type function struct {
 	name string
-	kind origin.StepKind
+	kind steptrace.Kind
 }
 
-func functionOf(f origin.StepFunc) function { return function{f.Name, f.Kind} }
+func functionOf(f steptrace.Func) function { return function{f.Name, f.Kind} }
 
 // maxFailingFuncs keeps a long loop of steps from outlasting the test.
 const maxFailingFuncs = 12
@@ -34,13 +34,13 @@ var errUnreachable = fmt.Errorf("the test has made the provider unreachable: %w"
 func NewUnreachable(baseline Log) *Unreachable {
 	u := &Unreachable{known: map[function]bool{}, pending: map[function]bool{}}
 	for _, s := range baseline.Steps {
-		if s.Kind != origin.StepCall && s.Kind != origin.StepCompensation {
+		if s.Kind != steptrace.Call && s.Kind != steptrace.Compensation {
 			continue
 		}
-		u.known[functionOf(s.StepFunc)] = true
+		u.known[functionOf(s.Func)] = true
 		sends := baseline.Calls.Has(func(c Call) bool { return c.Acts && c.Step.Number == s.Number })
 		if !sends && len(u.pending) < maxFailingFuncs {
-			u.pending[functionOf(s.StepFunc)] = true
+			u.pending[functionOf(s.Func)] = true
 		}
 	}
 	if len(u.pending) == 0 {
@@ -60,9 +60,9 @@ func (u *Unreachable) beginAttempt() {
 }
 
 // decide returns the error of f, or nil if f must run.
-func (u *Unreachable) decide(f origin.StepFunc) error {
+func (u *Unreachable) decide(f steptrace.Func) error {
 	switch current := functionOf(f); {
-	case f.Kind == origin.StepLookup:
+	case f.Kind == steptrace.Lookup:
 		return nil
 	case u.tries == 0 && u.pending[current]:
 		delete(u.pending, current)

@@ -2,6 +2,13 @@ package steprow
 
 import "fmt"
 
+// StepID is the primary key of a step. Its JSON is that of `ackafter steps --json`.
+type StepID struct {
+	Scope   string `json:"scope"`
+	ScopeID string `json:"id"`
+	Name    string `json:"step"`
+}
+
 // ActionNote returns the note with which the history records an operator's change of a step. It is stored data: the
 // history of a message finds the note by its beginning, which is the result for an empty outcome.
 func ActionNote(scope, scopeID, step, outcome string) string {
