@@ -7,7 +7,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/commandlink"
-	"github.com/ackafter/ackafter/internal/tracing/origin"
+	"github.com/ackafter/ackafter/internal/tracing/muxtype"
 )
 
 // This file lets consumer.Config.MaxBatch apply to calls.
@@ -61,6 +61,6 @@ func (h *queueHandler) CallAhead(ctx context.Context, m *consumer.Message) (book
 	if err := h.commands[m.Type].checkFields(m.Body); err != nil {
 		return nil, err
 	}
-	origin.RecordType(ctx, m.ID, m.Type)
+	muxtype.Record(ctx, m.ID, m.Type)
 	return h.calls[m.Type].CallAhead(ctx, m)
 }

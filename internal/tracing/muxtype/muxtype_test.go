@@ -1,4 +1,4 @@
-package origin
+package muxtype
 
 import (
 	"strings"
@@ -16,10 +16,10 @@ func TestRecorderHasATypeOnlyIfAllMessagesShareIt(t *testing.T) {
 		"1:paid 2:refunded":               "",
 		"1:orders 1:paid 2:orders 2:paid": "paid",
 	} {
-		ctx, r := WithTypeRecorder(t.Context())
+		ctx, r := WithRecorder(t.Context())
 		for call := range strings.FieldsSeq(calls) {
 			id, typ, _ := strings.Cut(call, ":")
-			RecordType(ctx, id, typ)
+			Record(ctx, id, typ)
 		}
 		typ, ok := r.Type()
 		require.Equal(t, want, typ, calls)
