@@ -5,6 +5,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/consumer"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 	"github.com/ackafter/ackafter/outbox"
 	"github.com/ackafter/ackafter/retention"
 )
@@ -20,7 +21,7 @@ func newCleaner(app Config, pool *pgxpool.Pool, consumers []consumer.Config[pgx.
 		cfg.Subscribers = append(cfg.Subscribers, c.Subscriber)
 	}
 	for _, p := range publishers {
-		cfg.Subscribers = append(cfg.Subscribers, dispatcherName(p.Destination))
+		cfg.Subscribers = append(cfg.Subscribers, failedrow.SubscriberOf(p.Destination))
 	}
 	if len(cfg.Subscribers) == 0 {
 		cfg.Subscribers = []string{noSubscriber}

@@ -12,6 +12,7 @@ import (
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 	"github.com/ackafter/ackafter/internal/tables/steprow"
 	"github.com/ackafter/ackafter/internal/workers/heartbeat"
 	"github.com/ackafter/ackafter/outbox"
@@ -174,7 +175,7 @@ func (r *Report) explainWaits(ctx context.Context, pool *pgxpool.Pool, schema st
 	holders := readHolders(ctx, pool, schema)
 	state := slices.Index(r.Columns, "state")
 	for i, row := range r.Rows {
-		wait, isKnown := waits.of(outboxEvent{status.SubscriberOf(cell(row, "destination")), ids[i]})
+		wait, isKnown := waits.of(outboxEvent{failedrow.SubscriberOf(cell(row, "destination")), ids[i]})
 		holder, isHeld := holders[cell(row, "key")]
 		switch {
 		case r.inOutbox[i] && isKnown:

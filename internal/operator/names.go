@@ -12,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/failures"
 	"github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 	"github.com/ackafter/ackafter/internal/util/plaintext"
 )
 
@@ -32,11 +33,11 @@ func (d Directory) LookUp(name string) string {
 
 // LabeledDestination is the inverse of [status.Label] for a destination. It returns "" for another name.
 func LabeledDestination(name string) string {
-	if name == status.Label(status.SubscriberOf("")) {
-		return status.SubscriberOf("")
+	if name == status.Label(failedrow.SubscriberOf("")) {
+		return failedrow.SubscriberOf("")
 	}
 	if destination, ok := strings.CutPrefix(name, "outbox/"); ok {
-		return status.SubscriberOf(destination)
+		return failedrow.SubscriberOf(destination)
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/ackafter/ackafter/internal/postgres/skipscan"
+	"github.com/ackafter/ackafter/internal/retry/failedrow"
 )
 
 // ReadNames is like [ReadWorkers], but lists every subscriber, destination and webhook source that [Read]
@@ -30,7 +31,7 @@ select distinct destination from groups`
 func (r *reader) backlogNames(ctx context.Context) {
 	var name string
 	dest := []any{&name}
-	addDestination := func() { r.subscriber(SubscriberOf(name)) }
+	addDestination := func() { r.subscriber(failedrow.SubscriberOf(name)) }
 	r.each(ctx, distinctSQL("failed_messages", "subscriber_id"), nil, dest, func() { r.subscriber(name) })
 	r.each(ctx, eventDestinationsSQL, nil, dest, addDestination)
 	r.each(ctx, distinctSQL("outbox_scheduled", "destination"), nil, dest, addDestination)
