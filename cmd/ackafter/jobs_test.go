@@ -16,7 +16,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/poll"
-	service "github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 )
 
 // lastNight is half a day ago, so a nightly job has no tick while the tests run.
@@ -121,11 +121,11 @@ func TestFailedOrDiscardedTickIsNoSuccess(t *testing.T) {
 	require.Equal(t, []string{night(-2)}, s.invoiced())
 	s.run(0, "failures discard --note unwanted invoices-"+night(-1))
 
-	var list struct{ Jobs []service.Job }
+	var list struct{ Jobs []status.Job }
 	require.NoError(t, json.Unmarshal([]byte(s.run(0, "jobs invoices --json")), &list))
-	require.Equal(t, []service.Job{{
+	require.Equal(t, []status.Job{{
 		Name: "invoices", Consumer: "jobs", Running: true, Skipped: []time.Time{},
-		LastSuccess: lastNight.AddDate(0, 0, -2), Unfinished: &service.Count{N: 2}, Failing: true, Next: lastNight.AddDate(0, 0, 1),
+		LastSuccess: lastNight.AddDate(0, 0, -2), Unfinished: &status.Count{N: 2}, Failing: true, Next: lastNight.AddDate(0, 0, 1),
 	}}, list.Jobs)
 	s.requireOutput(0, "jobs", "2 (failing)")
 }

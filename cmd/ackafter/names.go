@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/ackafter/ackafter/internal/operator"
-	service "github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 )
 
 // directory adds the CLI's hints to an operator.Directory.
@@ -15,14 +15,14 @@ type directory struct{ operator.Directory }
 func (c *invocation) readDirectory(ctx context.Context) (directory, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s, err := service.ReadNames(ctx, c.pool, c.schema)
+	s, err := status.ReadNames(ctx, c.pool, c.schema)
 	return directory{operator.Directory{Status: s}}, err
 }
 
 // labels returns the subscribers and destinations as status prints them.
 func (d directory) labels() (names []string) {
 	for _, sub := range d.Status.All() {
-		names = append(names, service.Label(sub.Name))
+		names = append(names, status.Label(sub.Name))
 	}
 	return names
 }
@@ -73,7 +73,7 @@ func (c *invocation) noteNameAsID(ctx context.Context) {
 	if len(c.operands) != 1 {
 		return
 	}
-	s, err := service.ReadWorkers(ctx, c.pool, c.schema) // enough for a hint
+	s, err := status.ReadWorkers(ctx, c.pool, c.schema) // enough for a hint
 	if err != nil {
 		return
 	}

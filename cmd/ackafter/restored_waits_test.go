@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
-	service "github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/internal/restore/replay"
 )
 
@@ -30,11 +30,11 @@ where message_id = $1`, id)
 	s.MustExec(s.t, "update %s.steps set error = 'status 503', busy_until = now() + interval '90 s' where scope_id = $1", id)
 }
 
-func (s *shell) recovery() *service.Recovery {
+func (s *shell) recovery() *status.Recovery {
 	s.t.Helper()
-	var status service.Status
-	require.NoError(s.t, json.NewDecoder(strings.NewReader(s.run(3, "status --json"))).Decode(&status))
-	return status.Recovery
+	var report status.Status
+	require.NoError(s.t, json.NewDecoder(strings.NewReader(s.run(3, "status --json"))).Decode(&report))
+	return report.Recovery
 }
 
 // Guarantee: C13.
@@ -62,12 +62,12 @@ func TestNoRetryMovesTheEndOfAWait(t *testing.T) {
 	require.Equal(t, first, end())
 
 	s.addLostCall("uncertain", replay.StepError)
-	s.requireRefusal(service.ActionResolve, `uncertain steps \(1\)`)
+	s.requireRefusal(status.ActionResolve, `uncertain steps \(1\)`)
 	s.MustExec(t, "delete from %s.steps where scope_id = 'uncertain'; delete from %s.failed_messages where message_id = 'uncertain'")
 
 	s.endRetryPeriod()
-	s.requireRefusal(service.ActionRetry, "ackafter message.* -- 7.*cancel by hand")
-	require.Equal(t, []service.Unfinished{{Subscriber: "billing", ID: "7"}}, s.recovery().Unfinished)
+	s.requireRefusal(status.ActionRetry, "ackafter message.* -- 7.*cancel by hand")
+	require.Equal(t, []status.Unfinished{{Subscriber: "billing", ID: "7"}}, s.recovery().Unfinished)
 	s.follow(s.recovery().Next, "restored --done --anyway")
 }
 
@@ -77,11 +77,11 @@ func TestPostponedMessageWithATimerIsNamed(t *testing.T) {
 	s.addEarlierCall("7")
 	s.declareWithWorkers()
 	s.MustExec(t, `delete from %s.steps; update %s.failed_messages set reason = 'waiting', next_attempt_at = now() + interval '1 h'`)
-	require.Equal(t, service.ActionResend, s.recovery().Action, "it has not run since the backup, so neither has it in the lost database")
+	require.Equal(t, status.ActionResend, s.recovery().Action, "it has not run since the backup, so neither has it in the lost database")
 	s.MustExec(t, "update %s.failed_messages set last_failed_at = now()")
-	s.requireRefusal(service.ActionRetry, "ackafter message.* -- 7")
+	s.requireRefusal(status.ActionRetry, "ackafter message.* -- 7")
 	s.MustExec(t, "update %s.failed_messages set failed_at = now(), message_time = now()")
-	require.Equal(t, service.ActionResend, s.recovery().Action, "it is newer than the restore")
+	require.Equal(t, status.ActionResend, s.recovery().Action, "it is newer than the restore")
 }
 
 // Guarantee: C13.
@@ -91,7 +91,7 @@ func TestStepThatIsUncertainAgainNeedsNoSecondRound(t *testing.T) {
 	s.declareWithWorkers()
 	s.run(0, "steps resolve 7 --scope billing --step charge --no-effect")
 	s.MustExec(t, "update %s.steps set state = 'started', error = 'timeout', finished_at = null, started_at = now(), busy_until = now()")
-	s.requireRefusal(service.ActionRetry, "ackafter message.* -- 7")
+	s.requireRefusal(status.ActionRetry, "ackafter message.* -- 7")
 }
 
 // Guarantee: C13.
@@ -100,13 +100,13 @@ func TestBacklogThatNeverEndsIsNoWait(t *testing.T) {
 	s.declareWithWorkers()
 	s.endRetryPeriod()
 	s.MustExec(t, `insert into %s.outbox (shard, destination, id, aggregatetype, type, created_at) values (0, 'orders', 'slow', 'orders', '', now() - interval '1 min')`)
-	s.requireRefusal(service.ActionResend, "let billing finish the work that has arrived until then")
+	s.requireRefusal(status.ActionResend, "let billing finish the work that has arrived until then")
 	require.Contains(t, s.recovery().Next, "--done --anyway")
 
 	s.MustExec(t, "update %s.outbox set created_at = now() - interval '1 h'")
-	s.requireRefusal(service.ActionWait, "the backlog of billing")
+	s.requireRefusal(status.ActionWait, "the backlog of billing")
 	s.MustExec(t, `update %s.workers set report = report || '{"hung": {"message_id": "slow", "seconds": 600, "timeout_seconds": 30}}' where id = 'a'`)
-	s.requireRefusal(service.ActionUnblock, "unblock billing")
+	s.requireRefusal(status.ActionUnblock, "unblock billing")
 }
 
 func TestNextActionFileAndResolutionHaveOneNumber(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/operator"
-	service "github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/internal/postgres/pgtext"
 	"github.com/ackafter/ackafter/internal/tables/horizon"
 	"github.com/ackafter/ackafter/migrations"
@@ -73,7 +73,7 @@ func runRetention(ctx context.Context, c *invocation) error {
 	}
 	return errors.Join(err, c.print(map[string]any{"tables": tables, "dry_run": !*yes}, func(t *printer) {
 		table(t, tables, "All rows are kept forever.", []any{"TABLE", "RETENTION", title, "SKIPPED PAGES", "CUT-OFF", "LAG"}, func(r cleanResult) []any {
-			return []any{r.Table, r.kept, r.Rows, r.SkippedPages, cmp.Or(operator.Time(r.Cutoff), "-"), service.Span(time.Duration(r.LagSeconds) * time.Second)}
+			return []any{r.Table, r.kept, r.Rows, r.SkippedPages, cmp.Or(operator.Time(r.Cutoff), "-"), status.Span(time.Duration(r.LagSeconds) * time.Second)}
 		})
 	}))
 }
@@ -117,5 +117,5 @@ func formatKeep(r retention.Result) string {
 	case retention.Forever:
 		return "forever"
 	}
-	return service.Span(r.Keep)
+	return status.Span(r.Keep)
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/operator"
-	service "github.com/ackafter/ackafter/internal/operator/status"
+	"github.com/ackafter/ackafter/internal/operator/status"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
@@ -37,7 +37,7 @@ func prepareStaging(ctx context.Context, c *invocation) error {
 func checkNoWorkers(ctx context.Context, c *invocation) error {
 	var began time.Time
 	for {
-		s, err := service.ReadWorkers(ctx, c.pool, c.schema)
+		s, err := status.ReadWorkers(ctx, c.pool, c.schema)
 		if err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func checkNoWorkers(ctx context.Context, c *invocation) error {
 			for _, w := range sub.Workers[:sub.Running] {
 				if w.SeenAt.After(began) {
 					return fmt.Errorf("nothing was changed, because a worker of %s on %s uses this database: check that it is the copy, and stop its workers",
-						service.Label(sub.Name), w.Process())
+						status.Label(sub.Name), w.Process())
 				}
 			}
 		}
