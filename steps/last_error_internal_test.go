@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/ackafter/ackafter/internal/handlertx/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txrules"
 	"github.com/ackafter/ackafter/internal/tables/steprow"
 )
 
@@ -21,7 +21,7 @@ func TestStoredErrorsKeepTheirMeaning(t *testing.T) {
 		"compensation due with the key " + key + ": declined":                {kind: undoDue, undoKey: key},
 		"compensation due with the key edited":                               {kind: undoDue},
 		"compensation sent with the key " + key:                              {kind: undoSent, undoKey: key},
-		"compensation sent with the key " + key + ": " + txguard.WriteInStep: {kind: undoSent, undoKey: key, triedToWrite: true},
+		"compensation sent with the key " + key + ": " + txrules.WriteInStep: {kind: undoSent, undoKey: key, triedToWrite: true},
 	} {
 		want.text = text
 		require.Equal(t, want, parseLastError(text))

@@ -6,7 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/ackafter/ackafter/internal/handlertx/fence"
+	"github.com/ackafter/ackafter/internal/handlertx/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txrules"
 	"github.com/ackafter/ackafter/internal/sandbox/provider"
 	"github.com/ackafter/ackafter/operation"
 	"github.com/ackafter/ackafter/outbox"
@@ -60,8 +61,8 @@ func (r *Run) Handled(ctx context.Context, inv *Invocation) {
 		seen.OutsideTables = append(seen.OutsideTables, outside...)
 		seen.Statements = append(seen.Statements, statements...)
 		seen.Operations = append(seen.Operations, operation.ID(ctx))
-		if claim := fence.FromContext(ctx); claim != nil {
-			for range claim.Steps.Range {
+		if answers := txrules.Answers(txguard.CallerOf(ctx)); answers != nil {
+			for range answers.Range {
 				seen.UsedSteps = true
 			}
 		}

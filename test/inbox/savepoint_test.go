@@ -11,6 +11,7 @@ import (
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/inbox"
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txrules"
 )
 
 func TestRehearsalInASavepoint(t *testing.T) {
@@ -41,7 +42,7 @@ func TestRehearsalInASavepoint(t *testing.T) {
 			tx, err := b.Pool.Begin(b.ctx)
 			require.NoError(t, err)
 			defer func() { _ = tx.Rollback(b.ctx) }()
-			err = txguard.Rehearse(b.ctx, tx, c.apply)
+			err = txguard.Rehearse(b.ctx, tx, new(txrules.Rules), c.apply)
 			if c.want == nil {
 				require.NoError(t, err)
 			} else {
@@ -63,7 +64,7 @@ func TestRehearsalRollsBackAfterAPanic(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback(b.ctx) }()
 	require.Panics(t, func() {
-		_ = txguard.Rehearse(b.ctx, tx, func(ctx context.Context, tx pgx.Tx) error {
+		_ = txguard.Rehearse(b.ctx, tx, new(txrules.Rules), func(ctx context.Context, tx pgx.Tx) error {
 			_ = sql(b.SQL("insert into %s.effects values ('x')"))(ctx, tx)
 			panic("no")
 		})

@@ -11,7 +11,6 @@ package fence
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
@@ -47,8 +46,6 @@ type Tx interface {
 
 // Claim is the claim of one transaction. After Begin, its methods are safe for concurrent use.
 type Claim struct {
-	// Steps has the steps that the handler has asked for. Package steps owns it.
-	Steps sync.Map
 	// BeganStep is set by package steps once the handler may have made an external call.
 	BeganStep atomic.Bool
 

@@ -3,18 +3,15 @@ package txguard
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/aftercommit"
 	"github.com/ackafter/ackafter/internal/postgres/pipeline"
 )
 
-// This file commits the first part of a handler's work ahead of its message, for command.Call.Prepare.
+// This file commits the first part of a handler's work ahead of its message.
 //
 // That part runs in the handler's own transaction, so it has the claim, the turn of its key and no second connection. The owner
 // takes the claim out of the transaction just before the commit. The handler then resumes as after a call, with a new claim
@@ -33,28 +30,17 @@ type AheadCommitter interface {
 // committed does not repeat it, so the handler's other IDs must not depend on it. The suffix is stored data.
 const aheadSuffix = "\x00prepare"
 
-var (
-	errAheadNeedsRunner = consumer.Permanent(errors.New("command.Call.Prepare needs a consumer's transaction for one message, or consumertest.Work"))
-	errStepAhead        = consumer.Permanent(errors.New("command.Call.Prepare must not run a step: make that call in Do"))
-)
-
-const usedBeforeAhead = "command.Call.Prepare commits before the call, and so would each attempt's earlier use of the transaction (%s): " +
-	"a middleware may send only `set local`, or set_config with strings, before it, so move its other statements into Prepare"
-
 // IsRehearsal reports whether c runs in consumertest.Work. c may be nil.
 func (c *Caller) IsRehearsal() bool { return c != nil && c.guard.rehearsal != nil }
 
-// SenderSuffix returns what follows the subscriber in the ID of a command that c sends now. c may be nil.
-func (c *Caller) SenderSuffix() (suffix string) {
-	c.whileRunning(func(g *guard) { suffix = g.events.suffix })
-	return suffix
-}
-
 // CommitAhead calls apply, which uses the handler's transaction, and commits its changes together with those of record. In a
 // rehearsal, record gets nil. After an error or a panic, the attempt cannot commit. c may be nil.
-func (c *Caller) CommitAhead(ctx context.Context, apply func() error, record func(*pgx.Conn) error) (err error) {
+//
+// reject returns the error for a transaction that cannot commit ahead. It gets what the handler has already sent through it,
+// or "" if it is not a runner's transaction for one message.
+func (c *Caller) CommitAhead(ctx context.Context, apply func() error, record func(*pgx.Conn) error, reject func(usedFor string) error) (err error) {
 	if !c.isRunning() || !c.guard.canCommitAhead() {
-		return errAheadNeedsRunner
+		return reject("")
 	}
 	g := c.guard
 	err = errPanicked
@@ -63,7 +49,7 @@ func (c *Caller) CommitAhead(ctx context.Context, apply func() error, record fun
 			g.markRollbackOnly(err)
 		}
 	}()
-	before, beginErr := g.beginAhead(ctx)
+	before, beginErr := g.beginAhead(ctx, reject)
 	if beginErr != nil {
 		return beginErr
 	}
@@ -94,7 +80,7 @@ type beforeAhead struct {
 	inboxTimeout        bool
 }
 
-func (g *guard) beginAhead(ctx context.Context) (beforeAhead, error) {
+func (g *guard) beginAhead(ctx context.Context, reject func(string) error) (beforeAhead, error) {
 	g.lockBetweenChecks()
 	use := g.usedFor()
 	failure := g.rollbackOnly
@@ -103,7 +89,7 @@ func (g *guard) beginAhead(ctx context.Context) (beforeAhead, error) {
 	case failure != nil:
 		return beforeAhead{}, failure
 	case use != "":
-		return beforeAhead{}, consumer.Permanent(fmt.Errorf(usedBeforeAhead, use))
+		return beforeAhead{}, reject(use)
 	case g.rehearsal == nil:
 		if err := g.useConn(func() error { return g.fence.attempt.Relinquisher.BeginAhead(ctx) }); err != nil {
 			return beforeAhead{}, err
@@ -210,7 +196,6 @@ func (g *guard) endAhead(before beforeAhead) (Result, error) {
 	g.atCommit.callbacks = g.atCommit.callbacks[:before.callbacks]
 	g.events = eventBuffer{schema: g.events.schema, subscriber: g.events.subscriber, messages: g.events.messages}
 	g.sawControl = false
-	g.stepFunctions.wrote.Store(false)
 	g.path.hash.Store(before.path)
 	g.inboxTimeout.Store(before.inboxTimeout)
 	g.relinquish.restart(before.settings)

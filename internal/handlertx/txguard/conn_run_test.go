@@ -12,6 +12,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txrules"
 	"github.com/ackafter/ackafter/internal/tables/outboxrow"
 )
 
@@ -33,6 +34,7 @@ func runDeferring(t *testing.T, conn *txguard.Conn, handle func(context.Context,
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // without a deadline, nothing is deferred
 	defer cancel()
 	attempt := txguard.Attempt{
+		Rules:   new(txrules.Rules),
 		Encoder: &txguard.Encoder{},
 		Reclaim: func(context.Context, pgx.Tx, string, txguard.Attempt) (bool, error) { return true, nil },
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txrules"
 )
 
 // runAfterMigration prepares a statement named "old", adds a column to its result, and calls handle on that connection.
@@ -25,7 +26,7 @@ func (f fixture) runAfterMigration(t *testing.T, handle func(context.Context, pg
 	require.NoError(t, err)
 	_, err = pooled.Exec(ctx, "begin; alter table ledger add column note text")
 	require.NoError(t, err)
-	return conn.Run(ctx, txguard.Attempt{}, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error { return handle(ctx, tx) })
+	return conn.Run(ctx, txguard.Attempt{Rules: new(txrules.Rules)}, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error { return handle(ctx, tx) })
 }
 
 func requireStalePlan(t *testing.T, err error) {

@@ -37,7 +37,7 @@ func enqueue(tx pgx.Tx, sql string, args []any, oneRow bool) error {
 	if !ok {
 		return errNotGuarded
 	}
-	if err := t.scope.guard.stepFunctions.checkStatement(context.Background(), sql); err != nil {
+	if err := t.scope.guard.rules.CheckStatement(context.Background(), sql); err != nil {
 		return err
 	}
 	if err := t.admit(sql); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
 	"github.com/ackafter/ackafter/internal/dev/testutil/testmain"
 	"github.com/ackafter/ackafter/internal/handlertx/txguard"
+	"github.com/ackafter/ackafter/internal/handlertx/txrules"
 )
 
 func TestMain(m *testing.M) {
@@ -55,7 +56,7 @@ func (f fixture) lend(t *testing.T, handle func(context.Context, pgx.Tx) error) 
 	c := txguard.Conn{Config: txguard.Config{Pool: f.pool, CleanupTimeout: time.Minute}, Pooled: conn}
 	defer c.Release()
 	defer c.Rollback(t.Context())
-	return c.Run(t.Context(), txguard.Attempt{}, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error { return handle(ctx, tx) })
+	return c.Run(t.Context(), txguard.Attempt{Rules: new(txrules.Rules)}, func(ctx context.Context, tx pgx.Tx, _ []*consumer.Message) error { return handle(ctx, tx) })
 }
 
 func exec(ctx context.Context, tx pgx.Tx, query string, args ...any) error {

@@ -8,7 +8,7 @@ var slipMutants = []mutant{
 		"confirmed(conn, conn.SendBatch(ctx, &b).Close())", "conn.SendBatch(ctx, &b).Close()", "./steps", "UnconfirmedSharedStart"},
 	{"slips: a claim sees only the mark of its last step", "inbox/internal/store/session_steps.go",
 		"c.inCall = c.inCall || ", "c.inCall = ", "./test/calls", "TestCopyWaitsWhileAnyStep"},
-	{"slips: a step of another scope counts as reached", "internal/handlertx/txguard/steps_open.go",
+	{"slips: a step of another scope counts as reached", "internal/handlertx/txrules/txrules.go",
 		"return call.Step == id }", "return call.Step.Name == id.Name }", "./test/calls", "TestLaterAttemptMustReachEarlierCalls/another_scope"},
 	{"slips: shared markers take the crashes of the first command", "consumer/crash_shared.go",
 		"if crashes[i] == 0 {", "if crashes[0] == 0 {", "./test/app", "TestSharedMarkerKeeps"},

@@ -1,4 +1,4 @@
-package txguard
+package txrules
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/ackafter/ackafter/internal/handlertx/fence"
 	"github.com/ackafter/ackafter/internal/handlertx/sqlscan"
+	"github.com/ackafter/ackafter/internal/handlertx/txguard"
 )
 
 // WriteInStep starts the text of [ErrWriteInStep]. It is stored in a step's error, and must not change.
@@ -22,18 +23,18 @@ var ErrWriteInStep = errors.New(WriteInStep + " or call inbox.AfterCommit, becau
 type stepFunctions struct {
 	running       atomic.Int32
 	refusedWrites atomic.Int32
-	wrote         atomic.Bool // checkWrite was called, by the handler or by a step
 }
 
 // RunStep calls f, the function of a step, and rejects its writes through the transaction of c. It returns ErrWriteInStep
 // if there was one, even if f has ignored that error. A write does not identify its step, so all steps that are running
-// at that moment fail. c may be nil.
-func (c *Caller) RunStep(f func()) error {
-	if !c.isRunning() {
+// at that moment fail.
+func RunStep(c *txguard.Caller, f func()) error {
+	r := rulesOf(c)
+	if r == nil {
 		f()
 		return nil
 	}
-	functions := &c.guard.stepFunctions
+	functions := &r.functions
 	before := functions.refusedWrites.Load()
 	functions.running.Add(1)
 	defer functions.running.Add(-1)
@@ -44,33 +45,27 @@ func (c *Caller) RunStep(f func()) error {
 	return nil
 }
 
-// checkStatement is checkWrite for SQL, which may only read.
-func (s *stepFunctions) checkStatement(ctx context.Context, sql string) error {
-	if s.running.Load() == 0 || !sqlscan.Writes(sql) {
+// CheckStatement implements txguard.Rules. It is CheckWrite for SQL, which may only read.
+func (r *Rules) CheckStatement(ctx context.Context, sql string) error {
+	if r.functions.running.Load() == 0 || !sqlscan.Writes(sql) {
 		return nil
 	}
-	return s.checkWrite(ctx)
+	return r.CheckWrite(ctx)
 }
 
-// checkWrite returns ErrWriteInStep if its caller is the function of a step.
+// CheckWrite implements txguard.Rules. It returns ErrWriteInStep if its caller is the function of a step.
 //
 // The context does not suffice, because that function can use the handler's, and inbox.Queue takes none. Nor
 // can every write be rejected while a step runs: a handler that pays in parallel books one payment during the call for
 // another. The stack tells these cases apart.
-func (s *stepFunctions) checkWrite(ctx context.Context) error {
-	s.wrote.Store(true)
-	return s.checkOutsideStep(ctx)
-}
-
-// checkOutsideStep is checkWrite for a change that is only kept in memory, so that a relinquishment does not lose it.
-func (s *stepFunctions) checkOutsideStep(ctx context.Context) error {
-	if s.running.Load() == 0 {
+func (r *Rules) CheckWrite(ctx context.Context) error {
+	if r.functions.running.Load() == 0 {
 		return nil
 	}
 	if _, hasStepContext := fence.StepFrom(ctx); !hasStepContext && !withinStepFunction() {
 		return nil
 	}
-	s.refusedWrites.Add(1)
+	r.functions.refusedWrites.Add(1)
 	return ErrWriteInStep
 }
 
