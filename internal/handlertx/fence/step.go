@@ -3,12 +3,14 @@ package fence
 import (
 	"context"
 	"sync/atomic"
+	"time"
 )
 
 // Step describes the call that package steps is making. HTTP clients use it to avoid unsafe retries.
 type Step struct {
-	Key         string // the idempotency key of the call
-	WithoutKeys bool   // the provider does not deduplicate
+	Key         string        // the idempotency key of the call
+	WithoutKeys bool          // the provider does not deduplicate
+	Timeout     time.Duration // see commandlink.Step
 
 	// Sent is set by an HTTP client when a request may have reached the provider. It outlasts that
 	// request, so that a later try which fails to connect cannot make the whole call look unsent.
