@@ -39,6 +39,7 @@ const (
 
 // Tx is a handler's transaction. Its methods must be safe to call while the handler uses it.
 type Tx interface {
+	aftercommit.Tx
 	LockState(ctx context.Context) State
 	// Reclaim takes the same claim in another transaction. It returns false if the claim is committed.
 	Reclaim(ctx context.Context, other pgx.Tx) (bool, error)
@@ -55,8 +56,6 @@ type Claim struct {
 	returned, succeeded atomic.Bool
 }
 
-type contextKey struct{}
-
 // claimContext is context.WithValue without an allocation per transaction.
 type claimContext struct {
 	context.Context
@@ -64,16 +63,14 @@ type claimContext struct {
 }
 
 func (c *claimContext) Value(key any) any {
-	switch key.(type) {
-	case contextKey:
+	if key == (aftercommit.TxKey{}) {
 		return c.claim
-	case aftercommit.TxKey:
-		return c.claim.tx
 	}
 	return c.Context.Value(key)
 }
 
-// Begin initializes c for tx, a transaction on pool, and returns a context that carries c.
+// Begin initializes c for tx, a transaction on pool, and returns a context that carries c. pool is nil for a
+// transaction without a claim, which FromContext does not return.
 func (c *Claim) Begin(ctx context.Context, tx Tx, pool *pgxpool.Pool) context.Context {
 	c.tx = tx
 	c.pool = pool
@@ -84,7 +81,7 @@ func (c *Claim) Begin(ctx context.Context, tx Tx, pool *pgxpool.Pool) context.Co
 // FromContext returns the claim that ctx carries, or nil. It also returns nil once the handler has
 // succeeded, so that background work is not rejected because of the handler's own commit.
 func FromContext(ctx context.Context) *Claim {
-	if c, ok := ctx.Value(contextKey{}).(*Claim); ok && !c.succeeded.Load() {
+	if c, ok := ctx.Value(aftercommit.TxKey{}).(*Claim); ok && c.pool != nil && !c.succeeded.Load() {
 		return c
 	}
 	return nil
@@ -92,6 +89,9 @@ func FromContext(ctx context.Context) *Claim {
 
 // Tx returns the transaction that was passed to Begin.
 func (c *Claim) Tx() Tx { return c.tx }
+
+// AfterCommit implements aftercommit.Tx.
+func (c *Claim) AfterCommit() *aftercommit.List { return c.tx.AfterCommit() }
 
 // End records that the handler has returned.
 func (c *Claim) End(succeeded bool) {
