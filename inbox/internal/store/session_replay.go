@@ -23,7 +23,7 @@ var errReplayFirst = errors.New("the database was restarted or restored, and ret
 // for local events and webhooks. It also does if a source without checkpoints delivers an event that was
 // published again, as when an app sends its timers through its own queue.
 func needsStoredRange(ctx context.Context, ms []*consumer.Message) bool {
-	if replay.HasStoredSource(ctx) {
+	if replay.StateOf(ctx).Stored {
 		return true
 	}
 	return slices.ContainsFunc(ms, hasReplayMark) && len(replay.RangeFrom(ctx).Ends) == 0
@@ -76,6 +76,5 @@ func (s *retrySession) retriesMayRun(ctx context.Context) (bool, error) {
 }
 
 func (s *session) withRange(ctx context.Context) context.Context {
-	replayed := s.in.timers.Replayed(s.subscriber)
-	return replay.WithRange(ctx, func() replay.Range { return replayed })
+	return replay.WithRange(ctx, s.in.timers.Replayed(s.subscriber))
 }

@@ -1,18 +1,20 @@
 package checkpoint
 
-import "context"
+import (
+	"context"
 
-// A Keeper travels in a context, which passes through any wrapper of a source or an inbox.
-type keeperKey struct{}
+	"github.com/ackafter/ackafter/internal/restore/replay"
+)
 
-// NewContext returns a context that carries k. A nil k hides the Keeper of an outer runner.
+// NewContext returns a context that carries k through any wrapper of a source or an inbox. A nil k hides
+// the Keeper of an outer runner.
 func NewContext(ctx context.Context, k *Keeper) context.Context {
-	return context.WithValue(ctx, keeperKey{}, k)
+	return replay.Update(ctx, func(s *replay.State) { s.Keeper = k })
 }
 
 // FromContext returns the Keeper in ctx, or nil.
 func FromContext(ctx context.Context) *Keeper {
-	k, _ := ctx.Value(keeperKey{}).(*Keeper)
+	k, _ := replay.StateOf(ctx).Keeper.(*Keeper)
 	return k
 }
 

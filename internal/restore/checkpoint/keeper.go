@@ -123,8 +123,11 @@ func (k *Keeper) setReplayed(p Partition, r Rewind) {
 	k.replayed = next
 }
 
-// Replayed returns which messages of the started partitions may have run before a restore.
+// Replayed returns which messages of the started partitions may have run before a restore. k may be nil.
 func (k *Keeper) Replayed() replay.Range {
+	if k == nil {
+		return replay.Range{}
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !k.reach.usable() {

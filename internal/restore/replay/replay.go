@@ -23,23 +23,6 @@ func Blame(err error) error {
 	return fmt.Errorf("%w; %s", err, StepError)
 }
 
-// Key is the context key of a Message.
-type Key struct{}
-
-// KeyOf is the context key of the Message for one consumer.Message of a batch.
-type KeyOf[M any] struct{ Message M }
-
-// With returns a context for the handler of m.
-func With(ctx context.Context, m Message) context.Context {
-	return context.WithValue(ctx, Key{}, m)
-}
-
-// From reports whether ctx belongs to the handler of a message that may have run before a restore.
-func From(ctx context.Context) (Message, bool) {
-	m, ok := ctx.Value(Key{}).(Message)
-	return m, ok
-}
-
 // Ends has, for each partition that has been replayed, the offset after the last message that may have run
 // before the restore, or may be a copy of one. Its keys look like "orders/3". It has no lower bound,
 // because a message that was set aside before the backup may have been retried after it.
@@ -99,28 +82,69 @@ func (r Range) IsNew(position string, key []byte) bool {
 	return valid && inRange && len(key) > 0
 }
 
-type rangeKey struct{}
+// Key is the context key of a *State.
+type Key struct{}
 
-// WithRange returns a context for handling messages to which the result of current applies.
-func WithRange(ctx context.Context, current func() Range) context.Context {
-	return context.WithValue(ctx, rangeKey{}, current)
+// KeyOf is the context key of the Message for one consumer.Message of a batch.
+type KeyOf[M any] struct{ Message M }
+
+// State is what a context knows about restores. The source, the inbox and the runner each add their part.
+type State struct {
+	// Keeper is the *checkpoint.Keeper of a Kafka source, or nil.
+	Keeper interface{ Replayed() Range }
+	// Stored means that the source keeps its messages in the inbox's database. The inbox then provides their
+	// Range, because it sees a restore first.
+	Stored bool
+	// Message is set for the handler of a message that may have run before a restore.
+	Message *Message
+
+	ownRange Range // replaces that of Keeper, if hasRange is set
+	hasRange bool
+}
+
+// StateOf returns the zero value if ctx has no State.
+func StateOf(ctx context.Context) State {
+	if s, ok := ctx.Value(Key{}).(*State); ok {
+		return *s
+	}
+	return State{}
+}
+
+// Update returns a context whose State is that of ctx after change.
+func Update(ctx context.Context, change func(*State)) context.Context {
+	s := StateOf(ctx)
+	change(&s)
+	return context.WithValue(ctx, Key{}, &s)
+}
+
+// With returns a context for the handler of m.
+func With(ctx context.Context, m Message) context.Context {
+	return Update(ctx, func(s *State) { s.Message = &m })
+}
+
+// From reports whether ctx belongs to the handler of a message that may have run before a restore.
+func From(ctx context.Context) (Message, bool) {
+	if m := StateOf(ctx).Message; m != nil {
+		return *m, true
+	}
+	return Message{}, false
+}
+
+// WithRange returns a context for handling messages to which r applies.
+func WithRange(ctx context.Context, r Range) context.Context {
+	return Update(ctx, func(s *State) { s.ownRange, s.hasRange = r, true })
 }
 
 // RangeFrom returns the range that applies to the messages of ctx. The caller must not modify its maps.
 func RangeFrom(ctx context.Context) Range {
-	if current, ok := ctx.Value(rangeKey{}).(func() Range); ok {
-		return current()
+	s := StateOf(ctx)
+	if s.hasRange || s.Keeper == nil {
+		return s.ownRange
 	}
-	return Range{}
+	return s.Keeper.Replayed()
 }
 
-type storedKey struct{}
-
-// WithStoredSource returns the context for the streams of a source that keeps its messages in the
-// inbox's database. The inbox then provides their Range, because it sees a restore first.
+// WithStoredSource returns the context for the streams of a source that is State.Stored.
 func WithStoredSource(ctx context.Context) context.Context {
-	return context.WithValue(ctx, storedKey{}, true)
+	return Update(ctx, func(s *State) { s.Stored = true })
 }
-
-// HasStoredSource reports whether ctx comes from WithStoredSource.
-func HasStoredSource(ctx context.Context) bool { return ctx.Value(storedKey{}) != nil }
