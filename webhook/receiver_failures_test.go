@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/ackafter/ackafter/consumer"
-	"github.com/ackafter/ackafter/internal/tables/outboxrow"
+	"github.com/ackafter/ackafter/internal/brokerlink"
 )
 
 func TestDeliveryByAnotherDispatcherEndsAFailureStreak(t *testing.T) {
@@ -18,7 +18,8 @@ func TestDeliveryByAnotherDispatcherEndsAFailureStreak(t *testing.T) {
 	p := publisherTo(t, PublisherConfig{
 		FailingAfter: time.Nanosecond, OnReceiverFailure: func(context.Context, ReceiverFailure) { reports++ },
 	}, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
-	ctx := outboxrow.WithUndelivered(t.Context(), func(_ context.Context, id string) (bool, error) { return id != "delivered", nil })
+	undelivered := func(_ context.Context, id string) (bool, error) { return id != "delivered", nil }
+	ctx := brokerlink.WithProgressWatch(t.Context(), &brokerlink.ProgressWatch{Undelivered: undelivered})
 	p.Publish(ctx, []*consumer.Message{{ID: "delivered"}})
 	p.Publish(ctx, []*consumer.Message{{ID: "waiting"}})
 	require.Zero(t, reports)

@@ -15,7 +15,6 @@ import (
 	"github.com/ackafter/ackafter/brokers"
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
-	"github.com/ackafter/ackafter/internal/tables/outboxrow"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 	"github.com/ackafter/ackafter/internal/util/unwrap"
 )
@@ -59,8 +58,7 @@ func (r *relay) dispatchBatch(ctx context.Context, q queue) (entries []*entry, e
 	}
 
 	r.detached.exclude(entries)
-	f := &fanout{cfg: &r.cfg, targets: r.targets, health: r.health, schedule: r.schedule}
-	ctx = outboxrow.WithUndelivered(ctx, r.store.undelivered)
+	f := &fanout{cfg: &r.cfg, targets: r.targets, health: r.health, schedule: r.schedule, undelivered: r.store.undelivered}
 	f.start(ctx, entries)
 	slow := f.awaitFast(ctx)
 	if len(slow) > 0 && r.canDetach() {

@@ -29,10 +29,11 @@ const (
 //
 // Only the batch's goroutine may use a fanout.
 type fanout struct {
-	cfg      *Config
-	targets  *targets // grants the permit that each call needs
-	health   *health
-	schedule retrySchedule
+	cfg         *Config
+	targets     *targets // grants the permit that each call needs
+	health      *health
+	schedule    retrySchedule
+	undelivered func(context.Context, string) (bool, error)
 
 	queued   map[string][]*call // by target name: calls that wait for a permit
 	running  map[*call]bool     // calls that have started and are not collected yet
@@ -118,6 +119,7 @@ func (f *fanout) launch(ctx context.Context, c *call) {
 	}
 	c.retry = c.entries[0].failedID != ""
 	c.shared = c.entries[0].target.Shared // a window must not read the entries, which settleDetached replaces
+	c.progress.Undelivered = f.undelivered
 	c.began = time.Now()
 	c.done = make(chan struct{})
 	go runAndReport(ctx, c, f.cfg, f.health, f.finished)

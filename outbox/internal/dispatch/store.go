@@ -169,7 +169,7 @@ func (s *store) renewLeases(ctx context.Context, calls []int64) error {
 	})
 }
 
-// undelivered implements outboxrow.UndeliveredFunc.
+// undelivered is brokerlink.ProgressWatch.Undelivered.
 func (s *store) undelivered(ctx context.Context, id string) (found bool, err error) {
 	err = s.transact(ctx, func(b *pgx.Batch) {
 		b.Queue(s.sql.undelivered, s.subscriber, s.destination, id).QueryRow(func(r pgx.Row) error { return r.Scan(&found) })
