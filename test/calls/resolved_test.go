@@ -54,7 +54,7 @@ func TestResolvedCallMustStillBeReached(t *testing.T) {
 				}
 				require.Contains(t, retry(), `without the steps ["payout"]`)
 			}
-			resolve(steprow.AsBooked(t.Context()))
+			resolve(steprow.WithResolution(t.Context(), steprow.Resolution{Booked: true}))
 			require.Empty(t, retry())
 		})
 	}

@@ -37,24 +37,22 @@ const OverdueOrFailed = `((busy_until < now()) is not false or ` + ErrorSQL + ` 
 // the one before, so only its mark shows it.
 const InProgress = `((released_until > now()) is true or (released_by is null and ` + OverdueOrFailed + ` is not true))`
 
-type sourceKey struct{}
-
-// WithSource marks ctx for a call of steps.Resolve.
-func WithSource(ctx context.Context, s Source) context.Context {
-	return context.WithValue(ctx, sourceKey{}, s)
+// Resolution is what the CLI tells steps.Resolve. The zero value describes a program's call.
+type Resolution struct {
+	Source Source
+	// Booked means that the operator has booked the result by hand. A failed message of the step may then commit without reaching it.
+	Booked bool
 }
 
-// SourceOf returns the value of [WithSource], or [Program].
-func SourceOf(ctx context.Context) Source {
-	s, _ := ctx.Value(sourceKey{}).(Source)
-	return s
+type resolutionKey struct{}
+
+// WithResolution returns the context for a call of steps.Resolve.
+func WithResolution(ctx context.Context, r Resolution) context.Context {
+	return context.WithValue(ctx, resolutionKey{}, r)
 }
 
-type bookedKey struct{}
-
-// AsBooked marks ctx for a call of steps.Resolve by an operator who has booked the result by hand. A failed message of
-// the step may then commit without reaching it.
-func AsBooked(ctx context.Context) context.Context { return context.WithValue(ctx, bookedKey{}, true) }
-
-// IsBooked reports whether ctx is from [AsBooked].
-func IsBooked(ctx context.Context) bool { return ctx.Value(bookedKey{}) != nil }
+// ResolutionOf returns the value of [WithResolution], or the zero value.
+func ResolutionOf(ctx context.Context) Resolution {
+	r, _ := ctx.Value(resolutionKey{}).(Resolution)
+	return r
+}
