@@ -19,6 +19,12 @@ import (
 // ErrPrivileges is wrapped by the error of [CheckPrivileges]. It matches pgerr.IsConfig.
 var ErrPrivileges = pgerr.NewConfigError("the role lacks privileges")
 
+// MissingError wraps [ErrPrivileges]. Grants has the statements that the role needs.
+type MissingError struct{ Grants string }
+
+func (e *MissingError) Error() string { return ErrPrivileges.Error() + ": " + e.Grants }
+func (e *MissingError) Unwrap() error { return ErrPrivileges }
+
 // The error of [CheckPrivileges] wraps one of these if the schema needs a migration.
 var (
 	errNoTable  = pgerr.NewConfigError("a table is missing")
@@ -103,7 +109,7 @@ func (c Catalog) Check(needed Grants) error {
 		}
 	}
 	if len(statements) > 0 {
-		return fmt.Errorf("%w: %s", ErrPrivileges, strings.Join(statements, " "))
+		return &MissingError{Grants: strings.Join(statements, " ")}
 	}
 	return c.checkLogged(needed)
 }
