@@ -37,7 +37,7 @@ func (e *noIDError) Error() string {
 	for _, err := range e.errs {
 		if headers, ok := err.(*missingHeadersError); ok {
 			missing = append(missing, headers.names...)
-		} else if err != errEmptyID {
+		} else if err != errEmptyID { // the functions of users and adapters wrap ErrNoID too, so only the text has the cause
 			causes = append(causes, strings.TrimPrefix(err.Error(), ErrNoID.Error()+": "))
 		}
 	}
