@@ -4,7 +4,8 @@ create table if not exists orders (
 	cents    bigint not null,
 	status   text not null, -- README.md lists the values
 	intent   text,          -- the PaymentIntent that has paid the order, or is pending
-	declined text           -- why the last payment has failed, for your staff
+	declined text,          -- why the last payment has failed, for your staff
+	readable boolean not null default false -- the customer may read declined too
 );
 
 create table if not exists shipments (
