@@ -4,6 +4,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
+	"github.com/ackafter/ackafter/internal/util/invariants"
 )
 
 // calls tracks the calls that use a guarded connection. Their number reveals a goroutine that has outlived
@@ -17,6 +18,7 @@ type calls struct {
 
 // finish records the end of an active call on pg.
 func (c *calls) finish(pg *pgconn.PgConn, err error) {
+	invariants.Check(c.active > 0, "a call leaves the guard once, after it has entered")
 	if err != nil && !c.followsFromLast(err) {
 		c.lastErr = err
 	}
