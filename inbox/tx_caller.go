@@ -32,7 +32,7 @@ func (t callerTx) resolveSchema(ctx context.Context, schema string) (string, err
 	if err := pgtext.CheckSchema(schema); err != nil {
 		return "", fmt.Errorf("inbox: %w", err)
 	}
-	return cmp.Or(schema, txguard.SchemaOf(ctx), migrations.DefaultSchema), nil
+	return cmp.Or(schema, txguard.ConfigOf(ctx).Schema, migrations.DefaultSchema), nil
 }
 
 // exec returns the number of affected rows.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/handlertx/fence"
+	"github.com/ackafter/ackafter/internal/handlertx/txguard"
 	"github.com/ackafter/ackafter/internal/tables/outboxrow"
 	"github.com/ackafter/ackafter/internal/util/backoff"
 	"github.com/ackafter/ackafter/internal/util/httpmethod"
@@ -105,7 +106,7 @@ func (t *Transport) prepare(r *http.Request) (attempts int, err error) {
 		preventResend(r)
 		return 1, nil
 	case hasHeader(r.Header, name):
-	case inStep || fence.FromContext(r.Context()) != nil:
+	case inStep || txguard.ClaimOf(r.Context()) != nil:
 		return 0, fmt.Errorf("%w: set the header %s to the step's key", errNoKey, name)
 	case r.Response != nil && r.Response.Request != nil: // http.Client copies only the caller's headers to a redirect
 		r.Header.Set(name, r.Response.Request.Header.Get(name))

@@ -46,7 +46,7 @@ func HandlerOf(ctx context.Context) Handler {
 // TxKey is the context key of the [Tx].
 type TxKey struct{}
 
-// Tx is a transaction that the library commits. Package fence implements it.
+// Tx is a transaction that the library commits. Package txguard implements it.
 type Tx interface {
 	// AfterCommit returns nil until a handler registers a function. It does not block.
 	AfterCommit() *List

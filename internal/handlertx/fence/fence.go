@@ -4,19 +4,19 @@
 // A handler's transaction holds an uncommitted deduplication row, its claim. PostgreSQL releases the
 // claim when the connection is lost or a statement fails, but the handler keeps running. It can no
 // longer change the database, yet it could still refund a payment that its successor has committed.
-// Packages inbox and idempotency therefore put a [Claim] in the handler's context, and package steps
-// verifies it before it compensates.
+// Packages inbox and idempotency therefore put a txguard.Claim in the handler's context, and package steps
+// verifies it before it compensates. A [Step] likewise tells the code within a step which call it belongs to.
 package fence
 
 import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/ackafter/ackafter/internal/handlertx/aftercommit"
 	"github.com/ackafter/ackafter/internal/postgres/pgerr"
 	"github.com/ackafter/ackafter/internal/postgres/pgtx"
 )
@@ -37,75 +37,10 @@ const (
 	ProbablyHeld
 )
 
-// Tx is a handler's transaction. Its methods must be safe to call while the handler uses it.
-type Tx interface {
-	aftercommit.Tx
-	LockState(ctx context.Context) State
-	// Reclaim takes the same claim in another transaction. It returns false if the claim is committed.
-	Reclaim(ctx context.Context, other pgx.Tx) (bool, error)
-}
-
-// Claim is the claim of one transaction. After Begin, its methods are safe for concurrent use.
-type Claim struct {
-	// BeganStep is set by package steps once the handler may have made an external call.
-	BeganStep atomic.Bool
-
-	tx                  Tx
-	pool                *pgxpool.Pool
-	ctx                 claimContext
-	returned, succeeded atomic.Bool
-}
-
-// claimContext is context.WithValue without an allocation per transaction.
-type claimContext struct {
-	context.Context
-	claim *Claim
-}
-
-func (c *claimContext) Value(key any) any {
-	if key == (aftercommit.TxKey{}) {
-		return c.claim
-	}
-	return c.Context.Value(key)
-}
-
-// Begin initializes c for tx, a transaction on pool, and returns a context that carries c. pool is nil for a
-// transaction without a claim, which FromContext does not return.
-func (c *Claim) Begin(ctx context.Context, tx Tx, pool *pgxpool.Pool) context.Context {
-	c.tx = tx
-	c.pool = pool
-	c.ctx = claimContext{ctx, c}
-	return &c.ctx
-}
-
-// FromContext returns the claim that ctx carries, or nil. It also returns nil once the handler has
-// succeeded, so that background work is not rejected because of the handler's own commit.
-func FromContext(ctx context.Context) *Claim {
-	if c, ok := ctx.Value(aftercommit.TxKey{}).(*Claim); ok && c.pool != nil && !c.succeeded.Load() {
-		return c
-	}
-	return nil
-}
-
-// Tx returns the transaction that was passed to Begin.
-func (c *Claim) Tx() Tx { return c.tx }
-
-// AfterCommit implements aftercommit.Tx.
-func (c *Claim) AfterCommit() *aftercommit.List { return c.tx.AfterCommit() }
-
-// End records that the handler has returned.
-func (c *Claim) End(succeeded bool) {
-	c.succeeded.Store(succeeded)
-	c.returned.Store(true)
-}
-
-// Running reports whether the handler has not returned yet.
-func (c *Claim) Running() bool { return !c.returned.Load() }
-
 // Verify returns [ErrSuperseded] if another transaction holds the claim or has committed it. A lost
 // claim that no other transaction has taken is valid: compensating after a failed statement is normal.
-func (c *Claim) Verify(ctx context.Context) error {
-	state := c.tx.LockState(ctx)
+// reclaim takes the same claim in another transaction on pool. It returns false if the claim is committed.
+func Verify(ctx context.Context, pool *pgxpool.Pool, state State, reclaim func(other pgx.Tx) (bool, error)) error {
 	if state == Held {
 		return nil
 	}
@@ -113,7 +48,11 @@ func (c *Claim) Verify(ctx context.Context) error {
 	if state == ProbablyHeld {
 		lockTimeout = "1ms"
 	}
-	free, err := c.probe(ctx, lockTimeout)
+	var free bool
+	err := pgtx.InSideTx(ctx, pool, pgtx.Begin+"; set local lock_timeout = '"+lockTimeout+"'", func(tx pgx.Tx) (err error) {
+		free, err = reclaim(tx)
+		return err
+	})
 	switch {
 	case state == ProbablyHeld && pgerr.Is(err, pgerr.LockNotAvailable):
 		return nil
@@ -123,11 +62,26 @@ func (c *Claim) Verify(ctx context.Context) error {
 	return err
 }
 
-// probe tries to take the claim, and rolls back.
-func (c *Claim) probe(ctx context.Context, lockTimeout string) (free bool, err error) {
-	err = pgtx.InSideTx(ctx, c.pool, pgtx.Begin+"; set local lock_timeout = '"+lockTimeout+"'", func(tx pgx.Tx) (err error) {
-		free, err = c.tx.Reclaim(ctx, tx)
-		return err
-	})
-	return free, err
+// Step describes the call that package steps is making. HTTP clients use it to avoid unsafe retries.
+type Step struct {
+	Key         string        // the idempotency key of the call
+	WithoutKeys bool          // the provider does not deduplicate
+	Timeout     time.Duration // see commandlink.Step
+
+	// Sent is set by an HTTP client when a request may have reached the provider. It outlasts that
+	// request, so that a later try which fails to connect cannot make the whole call look unsent.
+	Sent *atomic.Bool
+}
+
+type stepKey struct{}
+
+// WithStep returns the context for a step's call or compensation.
+func WithStep(ctx context.Context, s Step) context.Context {
+	return context.WithValue(ctx, stepKey{}, s)
+}
+
+// StepFrom returns the Step that ctx carries, if any.
+func StepFrom(ctx context.Context) (Step, bool) {
+	s, ok := ctx.Value(stepKey{}).(Step)
+	return s, ok
 }

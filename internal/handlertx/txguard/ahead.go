@@ -64,13 +64,13 @@ func (c *Caller) CommitAhead(ctx context.Context, apply func() error, record fun
 		return commitErr
 	}
 	if functions != nil {
-		functions.Call(cmp.Or(g.fence.cfg.CleanupTimeout, rehearsalTimeout), nil)
+		functions.Call(cmp.Or(g.cfg.CleanupTimeout, rehearsalTimeout), nil)
 	}
 	return c.Resume()
 }
 
 func (g *guard) canCommitAhead() bool {
-	return g.relinquish.ctx != nil && (g.rehearsal != nil || g.fence.attempt.Relinquisher != nil)
+	return g.relinquish.ctx != nil && (g.rehearsal != nil || g.attempt.Relinquisher != nil)
 }
 
 // beforeAhead is the state to which a guard returns after commitAhead.
@@ -91,7 +91,7 @@ func (g *guard) beginAhead(ctx context.Context, reject func(string) error) (befo
 	case use != "":
 		return beforeAhead{}, reject(use)
 	case g.rehearsal == nil:
-		if err := g.useConn(func() error { return g.fence.attempt.Relinquisher.BeginAhead(ctx) }); err != nil {
+		if err := g.useConn(func() error { return g.attempt.Relinquisher.BeginAhead(ctx) }); err != nil {
 			return beforeAhead{}, err
 		}
 	}
@@ -160,7 +160,7 @@ func (g *guard) commitAhead(ctx context.Context, before beforeAhead, record func
 		return done.AfterCommit, g.rehearsal.commitAhead(ctx, record)
 	}
 	var server string
-	err = g.fence.attempt.Relinquisher.CommitAhead(ctx, done, record, func(p *pipeline.Pipeline) {
+	err = g.attempt.Relinquisher.CommitAhead(ctx, done, record, func(p *pipeline.Pipeline) {
 		p.Add(serverSQL).OnRow = func(row [][]byte) { server = string(row[0]) }
 	})
 	g.mu.Lock()

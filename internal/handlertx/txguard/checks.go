@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/ackafter/ackafter/internal/handlertx/aftercommit"
-	"github.com/ackafter/ackafter/internal/handlertx/fence"
 	"github.com/ackafter/ackafter/internal/util/syncutil"
 )
 
@@ -77,13 +76,12 @@ func FailedCheck(ctx context.Context) error {
 
 // FailedCheckOf is FailedCheck for the running handlers that hold claims. It serves a caller whose context does
 // not identify its handler.
-func FailedCheckOf(claims []*fence.Claim) error {
+func FailedCheckOf(claims []*Claim) error {
 	for _, c := range claims {
-		f, ok := c.Tx().(*fencedTx)
-		if !ok || !c.Running() {
+		if !c.Running() {
 			continue
 		}
-		if err := f.guard.failedCheck(); err != nil {
+		if err := c.guard.failedCheck(); err != nil {
 			return err
 		}
 	}

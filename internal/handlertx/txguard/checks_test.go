@@ -70,9 +70,9 @@ func TestClaimIsLostWithItsTransaction(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn := f.begin(t)
-			var claim fence.Tx
+			var claim *txguard.Claim
 			_, err := runDeferring(t, conn, func(ctx context.Context, tx pgx.Tx) error {
-				claim = fence.FromContext(ctx).Tx()
+				claim = txguard.ClaimOf(ctx)
 				assert.Equal(t, fence.Held, claim.LockState(ctx))
 				lose(ctx, tx, conn)
 				assert.Equal(t, fence.Lost, claim.LockState(ctx))
