@@ -1,6 +1,7 @@
 package txguard
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/ackafter/ackafter/internal/handlertx/aftercommit"
@@ -74,9 +75,7 @@ func (c *Caller) WhileRunning(f func(State) error) error {
 		return nil
 	}
 	err := f(State{Rules: g.rules, Handler: c.handler, Batched: g.batched, Suffix: g.events.suffix, UsedAfterFailure: g.usedAfterFailure})
-	if g.rollbackOnly == nil {
-		g.rollbackOnly = err
-	}
+	g.rollbackOnly = cmp.Or(g.rollbackOnly, err)
 	return err
 }
 

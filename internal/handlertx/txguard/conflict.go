@@ -1,6 +1,7 @@
 package txguard
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/ackafter/ackafter/consumer"
@@ -28,9 +29,7 @@ func (g *guard) recordConflict(err error) {
 // failAfterConflict prevents the commit after recordConflict. It is called only at the end and before a step, because
 // a handler may repeat its savepoint until that succeeds. The caller holds g.mu.
 func (g *guard) failAfterConflict() {
-	if g.rollbackOnly == nil {
-		g.rollbackOnly = g.conflict
-	}
+	g.rollbackOnly = cmp.Or(g.rollbackOnly, g.conflict)
 }
 
 // lastConflict returns the value of Result.Conflict.

@@ -1,6 +1,7 @@
 package txguard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -120,9 +121,7 @@ func (s scope) inspectSQL(sql string, args []any) error {
 		return nil
 	}
 	err = blamed(s.m, err)
-	if g.rollbackOnly == nil {
-		g.rollbackOnly = err
-	}
+	g.rollbackOnly = cmp.Or(g.rollbackOnly, err)
 	return err
 }
 
