@@ -33,6 +33,8 @@ type Handler interface {
 	// BeginStep returns an error if the handler must not run a step, because it shares its transaction.
 	// batched describes the innermost transaction, which a function of inbox.AfterCommit may have begun.
 	BeginStep(batched bool) error
+	// BeginCall reports a command.Call, in case the consumer was set up without knowing of it.
+	BeginCall()
 	// Age returns for how long the message has been failing or postponed, as the limit of consumer.Postpone measures it.
 	Age() time.Duration
 }

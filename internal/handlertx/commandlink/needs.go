@@ -35,12 +35,6 @@ type PreparedCommand struct{ Name, Step string }
 // Declarer is a handler that has Needs.
 type Declarer interface{ Needs() Needs }
 
-// Runner is the aftercommit.Handler of package consumer.
-type Runner interface {
-	// BeginCall reports a call, in case the consumer was set up without knowing of it.
-	BeginCall()
-}
-
 // NeedsOf returns the needs of handler, or of the handler that it wraps.
 func NeedsOf[H any](handler H) Needs {
 	if declarer, ok := unwrap.Find[Declarer](handler); ok {
