@@ -53,7 +53,7 @@ func undoOrphans(ctx context.Context, c *invocation, minAge time.Duration) error
 		if !errors.Is(err, errDue) {
 			return err
 		}
-		return recordAction(ctx, c, "undo", stepNote(steprow.StepID{Scope: o.ScopeName, ScopeID: o.ScopeID, Name: o.Step}, "compensation due"))
+		return recordAction(ctx, c, "undo", steprow.ActionNote(steprow.StepID{Scope: o.ScopeName, ScopeID: o.ScopeID, Name: o.Step}, "compensation due"))
 	})
 	r := operator.Report{
 		Title: "Canceled calls",

@@ -83,7 +83,7 @@ func (r *Report) describeCalls(ctx context.Context, pool *pgxpool.Pool, schema s
 	}
 	byID := map[steprow.StepID]status.OpenCall{}
 	for _, c := range calls {
-		byID[steprow.StepID{Scope: c.Scope, ScopeID: c.ID, Name: c.Step}] = c
+		byID[c.StepID()] = c
 	}
 	next, resolvable := slices.Index(r.Columns, "next"), slices.Index(r.Columns, "resolvable")
 	for i, s := range r.OpenSteps {

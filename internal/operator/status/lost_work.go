@@ -139,7 +139,7 @@ func (l *lostWorkReader) addCall(c OpenCall) {
 		return
 	}
 	// A provider that keeps timing out would otherwise ask for one resolution after another.
-	isUncertainAgain := m.exists() && l.noEffect[steprow.ActionNote(c.Scope, c.ID, c.Step, steprow.NoEffect)]
+	isUncertainAgain := m.exists() && l.noEffect[steprow.ActionNote(c.StepID(), steprow.NoEffect)]
 	switch {
 	case isUncertainAgain:
 		l.addMessage(m)

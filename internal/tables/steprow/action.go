@@ -11,8 +11,8 @@ type StepID struct {
 
 // ActionNote returns the note with which the history records an operator's change of a step. It is stored data: the
 // history of a message finds the note by its beginning, which is the result for an empty outcome.
-func ActionNote(scope, scopeID, step, outcome string) string {
-	return fmt.Sprintf("step %q of %q in scope %q: %s", step, scopeID, scope, outcome)
+func ActionNote(id StepID, outcome string) string {
+	return fmt.Sprintf("step %q of %q in scope %q: %s", id.Name, id.ScopeID, id.Scope, outcome)
 }
 
 // NoEffect is the outcome in the note of a step that was resolved without a result.
