@@ -89,6 +89,54 @@ func TestOwnEventsCauseNoPolls(t *testing.T) {
 	}
 }
 
+func TestRunningCommandCausesNoFurtherBatch(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		const n = 5
+		var counter pollCounter
+		s.cfg.ConfigurePool = func(c *pgxpool.Config) { c.ConnConfig.Tracer = &counter }
+		app := s.replica(1, func(*consumer.Message) error {
+			time.Sleep(time.Second)
+			return nil
+		})
+		s.run(app)
+		time.Sleep(time.Second)
+		for _, command := range commands(n, n, 1) {
+			s.write(app, command)
+			time.Sleep(2 * time.Second)
+		}
+		require.EqualValues(s.t, n, counter.batches.Load())
+	})
+}
+
+func TestLateCommitBetweenRunningCommandsIsFound(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		var started atomic.Int64
+		app := s.replica(3, func(*consumer.Message) error {
+			started.Add(1)
+			time.Sleep(3 * time.Second)
+			return nil
+		})
+		s.run(app)
+		time.Sleep(time.Second)
+		const insert = "insert into %s.outbox (shard, destination, id, aggregatetype, type) values (0, 'jobs', $1, 'jobs', '')"
+		other := s.open().Pool()
+		send := func(id string) pgx.Tx {
+			tx, err := other.Begin(s.t.Context())
+			require.NoError(s.t, err)
+			_, err = tx.Exec(s.t.Context(), fmt.Sprintf(insert, s.cfg.Schema), id)
+			require.NoError(s.t, err)
+			return tx
+		}
+		require.NoError(s.t, send("first").Commit(s.t.Context()))
+		late := send("late")
+		require.NoError(s.t, send("last").Commit(s.t.Context()))
+		time.Sleep(time.Second)
+		require.EqualValues(s.t, 2, started.Load())
+		require.NoError(s.t, late.Commit(s.t.Context()))
+		s.within(500*time.Millisecond, &started, 3)
+	})
+}
+
 func TestEventsOfAnotherProcessKeepThePollsFrequent(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		var publisher countingPublisher

@@ -28,6 +28,7 @@ const (
 type pollRequest struct {
 	mode       pollMode
 	unreadFrom []int64 // for each shard, the lowest sequence value of pendingWork.unread
+	held       []int64 // sequence values that pendingWork.unread leaves out
 	shared     bool    // a quickPoll may share its round trip with other dispatchers
 }
 
@@ -46,7 +47,7 @@ type pendingWork struct {
 // poll looks for work, advances w, and updates the store's features.
 func (s *store) poll(ctx context.Context, w *lowWatermark, request pollRequest) (pendingWork, error) {
 	from, scanned := w.scanFrom()
-	args := []any{s.destination, s.subscriber, from[:], request.unreadFrom, s.owner}
+	args := []any{s.destination, s.subscriber, from[:], request.unreadFrom, s.owner, request.held}
 
 	var work pendingWork
 	var result pollResult

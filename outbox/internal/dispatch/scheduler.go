@@ -19,6 +19,10 @@ const minPollInterval = 2 * time.Millisecond
 // foreignPolls is the multiple of Config.Poll for which a dispatcher expects more events from other processes.
 const foreignPolls = 10
 
+// maxHeldInPoll is how many held events of a shard a poll passes to find an unread one. With more, a batch looks for
+// that, and moves the shard's position past them.
+const maxHeldInPoll = 16
+
 // scheduler polls for shards with events and starts their batches round-robin. One goroutine owns it.
 type scheduler struct {
 	cfg          Config
@@ -243,7 +247,8 @@ func (s *scheduler) query(ctx context.Context, request pollRequest) (pendingWork
 
 // nextRequest chooses the cheapest poll that suffices.
 func (s *scheduler) nextRequest() pollRequest {
-	request := pollRequest{mode: quickPoll, unreadFrom: s.unreadFrom(), shared: s.sharesPolls()}
+	request := pollRequest{mode: quickPoll, shared: s.sharesPolls()}
+	request.unreadFrom, request.held = s.unreadFrom()
 	w := &s.watermark
 	unstable := w.lastAllocated - w.stableSeq
 	pollElapsed := time.Since(s.lastFullPoll) >= s.cfg.Poll
@@ -290,20 +295,23 @@ func (s *scheduler) anyHeld() bool {
 }
 
 // unreadFrom returns where the unread rows of each shard with held events begin, and emptyShard for
-// the other shards.
-func (s *scheduler) unreadFrom() []int64 {
-	from := slices.Repeat([]int64{emptyShard}, shards)
+// the other shards. held has rows from there on that are not unread.
+func (s *scheduler) unreadFrom() (from, held []int64) {
+	from = slices.Repeat([]int64{emptyShard}, shards)
 	for i := range s.shards {
 		shard := &s.shards[i]
 		switch {
 		case shard.running || shard.reader.empty():
 		case time.Since(shard.lastBatch) >= s.cfg.Poll:
 			from[i] = shard.reader.main.floor // includes late commits
+			if skip := shard.reader.main.skip; len(skip) <= maxHeldInPoll {
+				held = append(held, skip...)
+			}
 		default:
 			from[i] = shard.reader.lastSeen + 1
 		}
 	}
-	return from
+	return from, held
 }
 
 // markReady records which shards need a batch, and reports whether any has new events.
@@ -451,7 +459,9 @@ func (s *scheduler) finish(r batchResult) {
 
 // adjustInterval brings the next poll forward if the batch r of shard suggests that it would find events.
 func (s *scheduler) adjustInterval(shard *shardState, r batchResult) {
-	if r.sentNew && !shard.ownBatch {
+	// A poll can see an event of this process before its commit has returned.
+	mayBeOwn := shard.ownBatch || shard.written || s.ownWrites.Peek().Has(r.shard)
+	if r.sentNew && !mayBeOwn {
 		s.lastForeign = time.Now()
 	}
 	othersWrite := time.Since(s.lastForeign)/foreignPolls < s.cfg.Poll

@@ -137,23 +137,26 @@ const (
 )
 
 // pollSQL looks for work; see store.poll for its columns. Each "order by" selects an index.
-// Parameters: destination, subscriber, two arrays with a seq for each shard, and the owner of leases.
+// Parameters: destination, subscriber, two arrays with a seq for each shard, the owner of leases, and the seqs of held events.
 const pollSQL = selectState + `, ` + pgtx.WaitsSQL + `, ` + featuresSQL + `,
 	current_setting('transaction_read_only')::bool or (select seqcache > 1 from pg_sequence where seqrelid = {sequence oid}),
 	oldest.seqs,
-	` + firstOfShards + `$4::int8[]) with ordinality as shards (floor, n)),
+	` + firstOfShard + ` and seq not in (select unnest($6::int8[]))` + ofEachShard + `$4::int8[]) with ordinality as shards (floor, n)),
 	coalesce((select ` + failedrow.Due + ` from {failed} where subscriber_id = $2::text and ` + failedrow.Scheduled + `
 		order by next_attempt_at limit 1), false),
 	(select true from {failed} where subscriber_id = $2::text and ` + failedrow.Behind + `
 		order by pg_catalog.sha256(message_key), sequence limit 1) is not null,
 	` + anyScheduledSQL + `, ` + leasedShardsSQL + fromSequence + `,
-	(select ` + firstOfShards + `$3::int8[]) with ordinality as shards (floor, n)) as seqs offset 0) oldest`
+	(select ` + firstOfShard + ofEachShard + `$3::int8[]) with ordinality as shards (floor, n)) as seqs offset 0) oldest`
 
-// firstOfShards selects the lowest seq of each shard, from the positions in the array that follows it.
+// These select the lowest seq of each shard, from the positions in the array that follows them. Further conditions go between them.
 // A shard whose position is emptyShard costs no lookup.
-const firstOfShards = `array(select coalesce((select seq from {outbox}
-		where floor < {none} and shard = (n - 1)::int2 and destination = $1::text and seq >= floor order by seq limit 1), {none})
+const (
+	firstOfShard = `array(select coalesce((select seq from {outbox}
+		where floor < {none} and shard = (n - 1)::int2 and destination = $1::text and seq >= floor`
+	ofEachShard = ` order by seq limit 1), {none})
 	from unnest(`
+)
 
 // prepared is the ID reported for any transaction that is prepared for two-phase commit.
 const prepared = "prepared"

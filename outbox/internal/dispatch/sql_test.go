@@ -62,7 +62,7 @@ func TestOwnLeasesCostFewReads(t *testing.T) {
 	var b pgx.Batch
 	b.Queue(plannerSQL)
 	b.Queue(sql.leased, 0, "", "own").QueryRow(func(r pgx.Row) error { return r.Scan(&lanes) })
-	b.Queue(sql.poll, "", "outbox", make([]int64, shards), make([]int64, shards), "own")
+	b.Queue(sql.poll, "", "outbox", make([]int64, shards), make([]int64, shards), "own", nil)
 	b.Queue(db.SQL(`select pg_stat_get_xact_tuples_fetched('%s.outbox_leases_pkey'::regclass)`)).
 		QueryRow(func(r pgx.Row) error { return r.Scan(&fetched) })
 	require.NoError(t, db.SendBatch(t.Context(), &b).Close())

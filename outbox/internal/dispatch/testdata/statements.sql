@@ -645,6 +645,7 @@ select concat_ws(
                     and shard = (n - 1)::int2
                     and destination = $1::text
                     and seq >= floor
+                    and seq not in (select unnest($6::int8[]))
                 order by seq
                 limit 1
             ),
