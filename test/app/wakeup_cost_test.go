@@ -108,6 +108,40 @@ func TestRunningCommandCausesNoFurtherBatch(t *testing.T) {
 	})
 }
 
+func TestReplicasDoNotRereadEachOthersRunningCommands(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		var counter pollCounter
+		s.cfg.ConfigurePool = func(c *pgxpool.Config) { c.ConnConfig.Tracer = &counter }
+		var started atomic.Int64
+		handle := func(m *consumer.Message) error {
+			started.Add(1)
+			if m.Type == "slow" {
+				time.Sleep(5 * time.Second)
+			}
+			return nil
+		}
+		first := s.replica(1, handle)
+		s.run(first)
+		second := s.replica(1, handle)
+		s.run(second)
+		time.Sleep(1100 * time.Millisecond)
+		s.write(first, outbox.Event{Destination: "jobs", Topic: "jobs", Key: "k", Type: "slow"})
+		s.within(time.Second, &started, 1)
+		time.Sleep(50 * time.Millisecond)
+		s.write(second, outbox.Event{Destination: "jobs", Topic: "jobs", Key: "k"}) // the batch for this reads the running command
+		time.Sleep(50 * time.Millisecond)
+		_, err := second.Pool().Exec(s.t.Context(), "delete from "+s.cfg.Schema+".outbox where type = ''")
+		require.NoError(s.t, err)
+		time.Sleep(time.Second)
+
+		counter.batches.Store(0)
+		time.Sleep(3 * time.Second)
+		require.Zero(s.t, counter.batches.Load())
+		s.write(second, outbox.Event{Destination: "jobs", Topic: "jobs", Key: "k"})
+		s.within(2*time.Second, &started, 2)
+	})
+}
+
 func TestLateCommitBetweenRunningCommandsIsFound(t *testing.T) {
 	simulate(t, func(s *simulation) {
 		var started atomic.Int64

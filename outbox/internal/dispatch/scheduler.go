@@ -328,8 +328,10 @@ func (s *scheduler) markReady(work pendingWork) (foundNew bool) {
 			s.markEmpty(i)
 		case shard.running:
 			shard.hasNew = true
+		case slices.Contains(work.leased, int16(i)):
+			shard.hasNew = false
 		case shard.reader.empty():
-			shard.hasNew = !slices.Contains(work.leased, int16(i))
+			shard.hasNew = true
 		default:
 			// Only a batch learns that another dispatcher's lease has ended.
 			leaseMayHaveEnded := len(shard.reader.leased) > 0 && time.Since(shard.lastBatch) >= s.cfg.Poll
