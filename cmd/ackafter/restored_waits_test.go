@@ -58,6 +58,7 @@ func TestNoRetryMovesTheEndOfAWait(t *testing.T) {
 		return until
 	}
 	first := end()
+	require.Regexp(t, `wait (\dm)?\d+s at most`, s.recovery().Next, "a limit must not be rounded down to minutes")
 	s.MustExec(t, "update %s.failed_messages set next_attempt_at = now() + interval '2 min'; update %s.steps set busy_until = now() + interval '1 h'")
 	require.Equal(t, first, end())
 

@@ -121,8 +121,9 @@ func (s *Status) waitAction() (Action, string) {
 	switch {
 	case !rec.lost.settledAt.IsZero() || (isEarly && mayEndSoon):
 		end := latest(rec.retriesEnd(), rec.lost.settledAt)
+		left := max(end.Sub(s.At), 0).Truncate(time.Second) + time.Second // Span would round this limit down
 		return ActionWait, fmt.Sprintf("wait %s at most, until %s UTC, while the lost calls end and workers catch up. "+
-			"`ackafter failures list` shows the times of the retries.", Span(max(end.Sub(s.At), time.Second)), end.UTC().Format(time.TimeOnly))
+			"`ackafter failures list` shows the times of the retries.", left, end.UTC().Format(time.TimeOnly))
 	case awaitsRetry:
 		return ActionWait, "wait until the messages that are due have run once. `ackafter failures list` shows them."
 	}
