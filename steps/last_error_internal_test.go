@@ -25,6 +25,10 @@ func TestStoredErrorsKeepTheirMeaning(t *testing.T) {
 	} {
 		want.text = text
 		require.Equal(t, want, parseLastError(text))
+		last := want.asLast()
+		require.Equal(t, want.kind, last.kind)
+		require.Equal(t, want.kind == callFailed, last.isLast)
+		require.Equal(t, last, last.asLast())
 	}
 }
 
