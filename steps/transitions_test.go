@@ -1,10 +1,12 @@
 package steps_test
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/ackafter/ackafter/consumer"
 	"github.com/ackafter/ackafter/internal/dev/testutil/pgtest"
+	"github.com/ackafter/ackafter/operation"
 	"github.com/ackafter/ackafter/steps"
 )
 
@@ -73,7 +76,11 @@ func TestTransitions(t *testing.T) {
 	}
 
 	db := pgtest.New(t)
-	store := newStore(t, db, io.Discard)
+	observed := new(lastOutcome)
+	store, err := steps.New(db.Pool, steps.Config{Schema: db.Schema, DatabaseTimeout: 30 * time.Second,
+		Observer: observed, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer store.Close()
 	var table strings.Builder
 	for _, provider := range providers {
 		fmt.Fprintf(&table, "# A provider %s\n", provider.name)
@@ -81,7 +88,7 @@ func TestTransitions(t *testing.T) {
 			for _, last := range moves {
 				o := &order{Assertions: require.New(t), t: t, db: db, id: rand.Text(), store: store}
 				o.scope = store.Of("billing", o.id)
-				table.WriteString(o.transition(history, last, provider.options))
+				table.WriteString(o.transition(history, last, provider.options, observed))
 			}
 		}
 	}
@@ -95,18 +102,26 @@ func TestTransitions(t *testing.T) {
 	require.Equal(t, string(want), table.String())
 }
 
+// lastOutcome is an observer that keeps the outcome of the latest activity.
+type lastOutcome string
+
+func (l *lastOutcome) Begin(ctx context.Context, _ operation.Activity) (context.Context, func(operation.Result)) {
+	return ctx, func(r operation.Result) { *l = lastOutcome(r.Outcome) }
+}
+
 // transition makes the moves, and returns a line with the outcome of the last one.
-func (o *order) transition(history []move, last move, provider []steps.Option) string {
+func (o *order) transition(history []move, last move, provider []steps.Option, observed *lastOutcome) string {
 	var names []string
 	for _, m := range history {
 		_ = m.run(o, provider) // the table has that outcome in a line of its own
 		names = append(names, m.name)
 	}
+	*observed = "-"
 	err := last.run(o, provider)
 	var state string
 	o.NoError(o.db.QueryRow(o.t.Context(), o.db.SQL(`select coalesce(max(state::text), 'none') from %s.steps where scope_id = $1`), o.id).Scan(&state))
-	return fmt.Sprintf("%-24s | %-12s | %-7s | calls %-2s | refunds %-2s | %s\n",
-		strings.Join(names, ", "), last.name, state, keyLetters(o.calls), keyLetters(o.refunds), kindOf(err))
+	return fmt.Sprintf("%-24s | %-12s | %-7s | calls %-2s | refunds %-2s | %-8s | %s\n",
+		strings.Join(names, ", "), last.name, state, keyLetters(o.calls), keyLetters(o.refunds), *observed, kindOf(err))
 }
 
 // keyLetters has a letter for each call, which is the same for the same idempotency key.

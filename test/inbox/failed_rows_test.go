@@ -245,6 +245,32 @@ func TestFinalFailureIsReportedAfterLostResponse(t *testing.T) {
 	require.Equal(t, 2, (<-told).Attempts)
 }
 
+func TestFinalFailureIsNotReportedForALostCommit(t *testing.T) {
+	b, told := newLostResponseFixture(t)
+	proxy, through := faultproxy.InFrontOf(t, pgtest.URL(t))
+	b.cfg.Inbox = b.inboxThrough(through)
+	var runs atomic.Int32
+	b.cfg.Handler = consumer.HandlerFunc[pgx.Tx](func(context.Context, pgx.Tx, *consumer.Message) error {
+		switch runs.Add(1) {
+		case 1:
+			return errHandler
+		case 2:
+			proxy.CutBefore(faultproxy.Request, "commit")
+			return errHandler
+		}
+		return nil
+	})
+	stop := b.start()
+	b.publish(sample("m1"))
+	require.Eventually(t, func() bool {
+		b.MustExec(t, `update %s.failed_messages set next_attempt_at = now()
+where ctid in (select ctid from %s.failed_messages where next_attempt_at > now() for update skip locked)`) // spares the wait for the lease
+		return runs.Load() > 2
+	}, waitTimeout, tick)
+	stop()
+	require.Empty(t, told)
+}
+
 // deadLetters takes every message.
 type deadLetters struct{ published chan string }
 
