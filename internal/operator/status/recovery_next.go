@@ -18,7 +18,7 @@ import (
 
 // resolveAdvice names the commands that end the wait for the steps that a restore has left uncertain.
 const resolveAdvice = "Save `ackafter steps --json --resolvable > calls.json`, look up each call at the provider, " +
-	"and add a \"result\" to the row of each that it has. " +
+	"and add a \"result\" to the row of each that has succeeded. Delete the row of a declined call if another charge has paid its order. " +
 	"`ackafter steps resolve --file calls.json --no-effect --retry --yes` then records them, and makes the other calls, " +
 	"a second time if you have overlooked one. See docs/restores.md#resolving-uncertain-steps."
 
