@@ -99,7 +99,7 @@ func (r *searchResult) addRow(values [][]byte) {
 		size:       intOf(values[2]),
 		reason:     reason,
 		needsLease: isTrue(values[5]),
-		mayFail:    reason == consumer.ReasonWaiting && intOf(values[6]) == 0, // with an attempt, it is the failed call of a batch
+		mayFail:    reason == consumer.ReasonWaiting,
 	}
 	if !r.continuesChain(key) {
 		r.chains = append(r.chains, &chain{key: key})
