@@ -247,15 +247,13 @@ func TestFinalFailureIsReportedAfterLostResponse(t *testing.T) {
 
 func TestFinalFailureIsNotReportedForALostCommit(t *testing.T) {
 	b, told := newLostResponseFixture(t)
-	proxy, through := faultproxy.InFrontOf(t, pgtest.URL(t))
-	b.cfg.Inbox = b.inboxThrough(through)
+	b.MustExec(t, `create function %s.disconnect() returns trigger language plpgsql as $$
+begin perform pg_terminate_backend(pg_backend_pid()), pg_sleep(60); return null; end $$;
+create constraint trigger disconnect after update on %s.failed_messages initially deferred
+for each row when (new.attempts = 2) execute function %s.disconnect()`)
 	var runs atomic.Int32
 	b.cfg.Handler = consumer.HandlerFunc[pgx.Tx](func(context.Context, pgx.Tx, *consumer.Message) error {
-		switch runs.Add(1) {
-		case 1:
-			return errHandler
-		case 2:
-			proxy.CutBefore(faultproxy.Request, "commit")
+		if runs.Add(1) <= 2 {
 			return errHandler
 		}
 		return nil
