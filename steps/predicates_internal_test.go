@@ -1,6 +1,7 @@
 package steps
 
 import (
+	"context"
 	"encoding/json"
 	"reflect"
 	"strings"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/ackafter/ackafter/internal/handlertx/commandlink"
+	"github.com/ackafter/ackafter/internal/restore/replay"
 	"github.com/ackafter/ackafter/internal/tables/steprow"
 )
 
@@ -106,5 +109,25 @@ func TestFormsOfResults(t *testing.T) {
 	} {
 		require.Equal(t, c.shape, shapeOf(c.of, 3))
 		require.Equal(t, c.nullable, isNullable(c.of), c.of)
+	}
+}
+
+func TestRefusalOfAnEarlierMessage(t *testing.T) {
+	t.Parallel()
+	refusedAt := time.Now()
+	soon, later := refusedAt.Add(refusalAge), refusedAt.Add(refusalAge+time.Second)
+	replayed := replay.With(t.Context(), replay.Message{Time: refusedAt})
+	for name, c := range map[string]struct {
+		ctx         context.Context
+		sentAt, now time.Time
+		want        bool
+	}{
+		"a later message":               {t.Context(), later, later, true},
+		"a late retry of its own":       {t.Context(), soon, later, false},
+		"a sender whose clock is ahead": {t.Context(), later, soon, false},
+		"a replay":                      {replayed, later, later, false},
+	} {
+		s := &step{command: commandlink.Step{SentAt: c.sentAt}}
+		require.Equal(t, c.want, s.isEarlierRefusal(c.ctx, &row{state: refused, startedAt: refusedAt, now: c.now}), name)
 	}
 }
