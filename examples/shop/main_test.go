@@ -58,8 +58,10 @@ func TestOncePrintsOneTimelineAndAnAudit(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, run(t.Context(), &out, config{}, true))
 	require.Equal(t, 1, strings.Count(out.String(), "is operation"))
-	require.Regexp(t, `(?s)place-order +committed.*charge-card +done.*provider +received.*ledger +processed.*`+
+	require.Regexp(t, `(?s)place-order +committed.*provider +received.*ledger +processed.*`+
 		`shipping +processed.*\naudit: orders=5 charges=5 lost=0 doubled=0 balanced=yes\n$`, out.String())
+	// The provider's webhook can arrive before the step has stored its result.
+	require.Regexp(t, `(?s)place-order +committed.*charge-card +done.*shipping +processed`, out.String())
 	require.Regexp(t, `(?s)order.placed +published.*order.paid +published`, out.String())
 }
 
