@@ -47,7 +47,7 @@ values ('jobs', 'report', now(), '1 h', $1)`, ticks)
 func TestOnlyADoubtfulPauseOfATopicIsAWarning(t *testing.T) {
 	s := openSite(t)
 	s.MustExec(t, `insert into %s.periodic_jobs (subscriber_id, name, written_until, catch_up) values ('jobs', 'invoices', now(), '1 h')`)
-	for _, c := range []struct{ subscriber, topic, class, doubt string }{
+	for _, c := range []struct{ subscriber, topic, class, caveat string }{
 		{"jobs", "invoices", "", ""},
 		{"jobs", "invoice", "notice warning", "no job is named"},
 		{"billing", "invoices", "quiet", "cannot be checked"},
@@ -56,11 +56,11 @@ func TestOnlyADoubtfulPauseOfATopicIsAWarning(t *testing.T) {
 		s.MustExec(t, `delete from %s.pauses`)
 		s.MustExec(t, `insert into %s.pauses (subscriber_id, topic, reason, actor) values ($1, $2, 'repair', 'on-call')`, c.subscriber, c.topic)
 		page := s.get(200, "workers")
-		if c.doubt == "" {
+		if c.caveat == "" {
 			require.NotContains(t, page, "The pause is stored, but")
 			require.NotContains(t, s.get(200, "overview"), "cannot be checked")
 			continue
 		}
-		require.Regexp(t, `<p class="`+c.class+`"[^>]*>The pause is stored, but .*`+c.doubt, page)
+		require.Regexp(t, `<p class="`+c.class+`"[^>]*>The pause is stored, but .*`+c.caveat, page)
 	}
 }

@@ -166,10 +166,10 @@ func TestEveryToolDoubtsThePauseOfAnUnreadTopic(t *testing.T) {
 	kafka := heartbeat.Sample{Streams: []string{"orders/0"}, StreamCount: 1}
 	webhooks := heartbeat.Sample{Subscriptions: []string{`webhook "shop" in db`}}
 	for _, c := range []struct {
-		reads        heartbeat.Sample
-		topic, doubt string
-		code         int
-		offered      string
+		reads         heartbeat.Sample
+		topic, caveat string
+		code          int
+		offered       string
 	}{
 		{kafka, "orders", "", exitOK, `<option value="orders">`},
 		{kafka, "order.placed", "no worker reads the topic", 3, `<option value="orders">`},
@@ -186,8 +186,8 @@ func TestEveryToolDoubtsThePauseOfAnUnreadTopic(t *testing.T) {
 		args := []string{"pause", "billing", "--reason", "why", "--topic", c.topic}
 		require.Equal(t, c.code, run(t.Context(), process{nil, io.Discard, &stderr, s.getenv}, args), &stderr)
 		for _, output := range []string{stderr.String(), s.run(exitOK, "status"), s.page("workers")} {
-			require.Contains(t, output, c.doubt)
-			require.Equal(t, c.doubt != "", strings.Contains(output, "no worker reads") || strings.Contains(output, "cannot be checked"), output)
+			require.Contains(t, output, c.caveat)
+			require.Equal(t, c.caveat != "", strings.Contains(output, "no worker reads") || strings.Contains(output, "cannot be checked"), output)
 		}
 	}
 }

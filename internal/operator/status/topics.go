@@ -77,9 +77,9 @@ func (s *Subscriber) readsOnlyWebhooks() bool {
 	return len(workers) > 0 && !slices.ContainsFunc(workers, readsOthers)
 }
 
-// PauseDoubt says why a pause of topic may hold no message, although every worker obeys it. It returns "" if the
+// PauseCaveat says why a pause of topic may hold no message, although every worker obeys it. It returns "" if the
 // pause is not limited to a topic, or a worker is known to read that topic. s may be nil.
-func (s *Subscriber) PauseDoubt(topic string) string {
+func (s *Subscriber) PauseCaveat(topic string) string {
 	known := s.Topics()
 	switch {
 	case topic == "":
@@ -101,10 +101,10 @@ func (s *Subscriber) PauseDoubt(topic string) string {
 
 const uncheckedTopic = "its topic cannot be checked: it must be a message's exact topic, routing key, subject or job"
 
-// PauseIsUnchecked reports whether [Subscriber.PauseDoubt] only says that topic cannot be checked, which is no
+// PauseIsUnchecked reports whether [Subscriber.PauseCaveat] only says that topic cannot be checked, which is no
 // sign of a mistake. s may be nil.
 func (s *Subscriber) PauseIsUnchecked(topic string) bool {
-	return s.PauseDoubt(topic) == uncheckedTopic
+	return s.PauseCaveat(topic) == uncheckedTopic
 }
 
 // LacksKafkaTopic reports whether all Kafka topics of the running workers are known, and topic is not among them.

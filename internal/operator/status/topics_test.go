@@ -41,7 +41,7 @@ func TestWaitingRewindIsCriticalAtOnce(t *testing.T) {
 	require.Contains(t, s.Findings[0].Advice, `--subscriber billing`)
 }
 
-func TestPauseDoubt(t *testing.T) {
+func TestPauseCaveat(t *testing.T) {
 	t.Parallel()
 	kafka := subscriberWith(heartbeat.Sample{Streams: []string{"orders/0"}, StreamCount: 1})
 	manyPartitions := subscriberWith(heartbeat.Sample{Streams: []string{"orders/0"}, StreamCount: 90,
@@ -50,14 +50,14 @@ func TestPauseDoubt(t *testing.T) {
 	queue := subscriberWith(heartbeat.Sample{Subscriptions: []string{`queue "payments" in the vhost "/" at rabbit:5672`}})
 	require.Equal(t, []string{"orders", "refunds"}, manyPartitions.Topics())
 
-	require.Empty(t, queue.PauseDoubt(""))
-	require.Empty(t, kafka.PauseDoubt("orders"))
-	require.Empty(t, manyPartitions.PauseDoubt("refunds"))
-	require.Empty(t, webhooks.PauseDoubt("shop"))
-	require.Contains(t, kafka.PauseDoubt("order.placed"), `no worker reads the topic "order.placed": they read ["orders"]`)
-	require.Contains(t, webhooks.PauseDoubt("orders/paid"), `the name of its source, here ["shop"]`)
-	require.Contains(t, queue.PauseDoubt("payment.*"), "wildcard")
+	require.Empty(t, queue.PauseCaveat(""))
+	require.Empty(t, kafka.PauseCaveat("orders"))
+	require.Empty(t, manyPartitions.PauseCaveat("refunds"))
+	require.Empty(t, webhooks.PauseCaveat("shop"))
+	require.Contains(t, kafka.PauseCaveat("order.placed"), `no worker reads the topic "order.placed": they read ["orders"]`)
+	require.Contains(t, webhooks.PauseCaveat("orders/paid"), `the name of its source, here ["shop"]`)
+	require.Contains(t, queue.PauseCaveat("payment.*"), "wildcard")
 	for _, s := range []*Subscriber{queue, manyPartitions, subscriberWith(), nil} {
-		require.Contains(t, s.PauseDoubt("payments"), "cannot be checked")
+		require.Contains(t, s.PauseCaveat("payments"), "cannot be checked")
 	}
 }
