@@ -73,8 +73,14 @@ func (c *cell) advance() {
 // await waits for an event.
 func (c *cell) await(event string) {
 	c.t.Helper()
+	var ended <-chan struct{}
+	if c.worker != nil {
+		ended = c.worker.done
+	}
 	for !c.seen[event] {
 		select {
+		case <-ended:
+			require.FailNow(c.t, "the worker has ended before: "+event, "%v", c.worker.err)
 		case e := <-c.events:
 			c.seen[e] = true
 		case <-time.After(limit):

@@ -40,6 +40,7 @@ func (s *cluster) newCell(row crashRow) *cell {
 		events: make(chan string, 1000), seen: map[string]bool{}, release: make(chan struct{}), abandoned: s.t.Context().Done()}
 	c.config = c.fixture.workerConfig()
 	c.config.Watch = c.at
+	c.config.StartTimeout = limit              // all columns start their servers at once
 	c.config.InboxConfig.CommitTimeout = limit // a stalled commit waits for the fault
 	c.config.Rabbit.Prefetch = row.prefetch
 	c.broker, c.config.Rabbit.URL = faultproxy.InFrontOf(s.t, s.amqpURL)
